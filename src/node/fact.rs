@@ -204,6 +204,8 @@ facts! {
     SilentAvoided = "silent_avoided",
     /// A node avoided forwarding a write to the nearest replica, which was responding much more slowly than usual.
     LaggingAvoided = "lagging_avoided",
+    /// A replica could not reach a quorum for a forwarded write, although the sender could reach the other replicas.
+    CoordinatorCutOff = "coordinator_cut_off",
     /// A disk problem prevented a replica from coordinating a write, so it forwarded the write to another replica.
     WritePassedOn = "write_passed_on",
     /// A write timed out before every replica had acknowledged it.

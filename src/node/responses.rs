@@ -12,6 +12,8 @@
 //! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.
+//! - A node is **cut off** if it has failed to reach a quorum for a forwarded write, although the other replicas were
+//!   responding to the sender. For a while, writes are forwarded to other replicas.
 
 use alloc::collections::BTreeMap;
 
@@ -45,6 +47,8 @@ pub struct Responses {
     /// When each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
+    /// The time until which each node counts as cut off. Its responses prove nothing about its other links.
+    cut_off: BTreeMap<NodeId, Instant>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
 }
@@ -68,6 +72,7 @@ impl Default for Responses {
             writes: Pace::default(),
             last: BTreeMap::new(),
             silent: BTreeMap::new(),
+            cut_off: BTreeMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
         }
     }
@@ -109,6 +114,19 @@ impl Responses {
         self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
     }
 
+    /// Returns whether `node` has responded to any request since the given time.
+    pub fn has_responded(&self, node: NodeId, since: Instant) -> bool {
+        self.last.get(&node).is_some_and(|&last| last >= since)
+    }
+
+    pub fn note_cut_off(&mut self, node: NodeId, until: Instant) {
+        self.cut_off.insert(node, until);
+    }
+
+    pub fn is_cut_off(&self, node: NodeId, now: Instant) -> bool {
+        self.cut_off.get(&node).is_some_and(|&until| now < until)
+    }
+
     /// Classifies generation `life` of `node` as silent or merely late. `asked` is when the overdue request was sent.
     /// Later requests bypass a silent node until `retry`.
     pub fn absent(
@@ -118,7 +136,7 @@ impl Responses {
         asked: Instant,
         retry: Instant,
     ) -> Absence {
-        if self.last.get(&node).is_some_and(|&last| last >= asked) {
+        if self.has_responded(node, asked) {
             return Absence::Late;
         }
         Absence::Silent { since: self.note_silence(node, life, asked, retry) }

@@ -343,6 +343,22 @@ fn a_cluster_that_has_filled_its_disks_recovers_once_clients_delete_keys() {
     assert_eq!(table.count(Fact::ReserveReleased), 0);
 }
 
+#[test]
+fn a_replica_that_is_short_of_space_refuses_values_from_coordinators_that_have_room() {
+    let mut table = Table::with(3, |config| {
+        (config.storage.memtable_bytes, config.storage.table_bytes) = (20_000, 10_000);
+        config.storage.reserve_bytes = 60_000;
+    });
+    table.measures_space = true;
+    table.disks.get_mut(&3).expect("three nodes").set_capacity(Some(400_000));
+    for number in 0..300 {
+        let outcome = table.put(1, &format!("k{number}"), &noise(2_000, number));
+        assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+    }
+    assert!(table.count(Fact::SpaceShort) > 0);
+    assert_eq!(table.count(Fact::ReserveReleased), 0, "a full disk would have needed the reserve");
+}
+
 /// Node 1 coordinates an increment just before each frame that it receives, so no peer's hashes ever match on arrival.
 #[test]
 fn a_hot_counter_does_not_hold_up_the_sweep() {

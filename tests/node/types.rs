@@ -208,6 +208,17 @@ fn the_context_of_a_request_covers_all_its_edits_also_after_a_retry() {
 }
 
 #[test]
+fn edits_that_have_waited_for_a_query_respect_the_backlog_limit() {
+    let mut table = Table::with(3, |config| config.limits.backlog_max = 2);
+    table.slow_disks.insert(1);
+    [2, 3].into_iter().for_each(|node| table.put_to_sleep(node));
+    let tags = ["a", "b", "c"].map(|key| table.ask(1, strict(add(key, "member"))));
+    [2, 3].into_iter().for_each(|node| table.wake(node));
+    assert_eq!(table.replies.get(&tags[2]), Some(&Outcome::Rejected(Rejection::Overloaded)));
+    assert!(table.peek(1, "c").is_empty() && !table.peek(1, "b").is_empty());
+}
+
+#[test]
 fn the_whole_request_is_rejected_if_one_edit_exceeds_a_limit() {
     let mut table = Table::new(3);
     let edits = |count: usize, bytes: usize| {

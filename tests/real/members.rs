@@ -97,6 +97,15 @@ pub fn await_settled(through: &Node, members: usize) {
     });
 }
 
+/// Returns `Some` once `node` knows that a layout gives it slots.
+fn has_slots(node: &Node) -> Option<()> {
+    thread::sleep(Duration::from_millis(100));
+    let Value::Text(status) = node.connect().call(&["KV.CLUSTER", "STATUS"]) else { return None };
+    let status: serde_json::Value = serde_json::from_str(&status).ok()?;
+    let own = status["members"].as_array()?.iter().find(|member| member["node"] == status["node"])?;
+    own["slots"].is_u64().then_some(())
+}
+
 /// Four nodes form a cluster from a single seed address. One rejoins without its data, and another leaves. Every write
 /// acknowledged along the way is readable at the end.
 #[test]
@@ -110,12 +119,11 @@ fn acknowledged_writes_survive_membership_changes_and_disk_loss() {
     nodes[1..].iter_mut().for_each(Node::start);
     await_settled(&nodes[0], 4);
 
-    let layout = nodes[0].info("layout");
     nodes[2].kill();
     fs::remove_dir_all(nodes[2].data()).expect("it exists");
     nodes[2].start();
     // The old layout looks settled until the members miss the killed node, and a removal would race the takeover.
-    eventually("the takeover", || (nodes[2].info("layout") > layout).then_some(()));
+    eventually("the takeover", || has_slots(&nodes[2]));
     nodes[2..].iter().for_each(|node| await_settled(node, 4));
 
     let leaving = nodes[1].peer.to_string();

@@ -201,6 +201,19 @@ fn a_fact_that_exceeds_its_limit_is_reported_with_its_node_and_time() {
     let (node, at) = text(&report["summary"]["place"]).split_once(", at ").expect("a node and a time");
     let event = second.lines().rfind(|line| line.starts_with('#')).expect("an event");
     assert!(event.contains(at) && event.contains(node), "{event} is not on {node} at {at}");
+    let story = json(&kvsim(["explain", path, "--seed", "1", "--json"]))["story"].to_string();
+    assert!(story.contains("write_acknowledged exceeds its limit"), "{story}");
+}
+
+#[test]
+fn a_fault_starts_at_the_time_given_to_goto_and_its_address_reopens_it() {
+    let script = "goto 90ms; fault crash = { node = \"n2\", on = \"now\" }; goto 95ms; diff 90ms; address";
+    let told = debug(FAILURE, "1", script);
+    assert!(told.contains("→ not running") && told.contains("0.090000s"), "{told}");
+    let address = told.rsplit('\'').nth(1).expect("a quoted address");
+    assert_eq!(answer_at(address, "show n2")["data"]["running"], false);
+    let past = "goto end; fault crash = { node = \"n2\", at = \"1ms\" }";
+    assert!(debug(FAILURE, "1", past).contains("that time has passed"));
 }
 
 fn text(value: &Value) -> &str {

@@ -26,6 +26,11 @@ use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
 use crate::ring::preference;
+use crate::ring::token::slot_of;
+
+/// How long writes avoid a replica that is cut off, in multiples of `suspect_after`. Afterwards, some writes may fail
+/// again. Until then, this node and the others may choose different homes for a key.
+const CUT_OFF_FOR: u64 = 4;
 
 /// A write that this node has forwarded to another node for coordination.
 #[derive(Clone, Debug, Hash)]
@@ -51,6 +56,21 @@ impl Forward {
     fn unknown(&self) -> Outcome {
         let (unmet, needed) = self.needed;
         Outcome::Unknown { acks: 0, needed, unmet, write: None }
+    }
+
+    /// Returns whether the recipient has waited in vain for a quorum that this node could have reached without it.
+    fn shows_cut_off(&self, outcome: &Outcome, ctx: &Context) -> bool {
+        let (Outcome::Unknown { .. } | Outcome::Rejected(Rejection::Timeout { .. })) = outcome else {
+            return false;
+        };
+        let replicas =
+            ctx.placement.map_or(&[][..], |placement| placement.replicas(slot_of(&self.request.key)));
+        let others = replicas.iter().filter(|&&node| node != self.to);
+        let reached =
+            others.filter(|&&node| node == ctx.me() || ctx.responses.has_responded(node, self.started));
+        // A client may have chosen a timeout that no coordinator can meet.
+        let was_patient = ctx.now.mono.since(self.started) > ctx.responses.write_patience(0);
+        was_patient && reached.count() >= usize::from(self.needed.1)
     }
 
     fn send(&self, op: OpId, ctx: &mut Context) {
@@ -133,6 +153,11 @@ impl Forwards {
         let Some(forward) = self.open.remove(&op) else { return };
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
+        if outcome.as_ref().is_some_and(|outcome| forward.shows_cut_off(outcome, ctx)) {
+            let until = ctx.now.mono + ctx.config.suspect_after.saturating_mul(CUT_OFF_FOR);
+            ctx.responses.note_cut_off(node, until);
+            ctx.fact(Fact::CoordinatorCutOff);
+        }
         answer(forward.asker, outcome.unwrap_or_else(|| forward.unknown()), ctx);
     }
 
@@ -161,7 +186,8 @@ impl Forwards {
 }
 
 /// Returns the first replica, in preference order, that has not gone silent. If all have gone silent, falls back to the
-/// first replica that is due for a retry or, failing that, the first usable one. Lagging replicas are ranked last.
+/// first replica that is due for a retry or, failing that, the first usable one. Replicas that lag or are cut off come
+/// last.
 fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejection> {
     let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
     // Usable replicas that have only just been assigned the slot are ranked last, because they would only forward the
@@ -170,7 +196,8 @@ fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejec
     let mut usable: PerReplica<NodeId> = others.collect();
     let first = usable.first().copied();
     usable.sort_by_key(|&node| {
-        (route.placement.gains(node, route.slot), ctx.responses.lag(node, ctx.now.mono))
+        let is_cut_off = ctx.responses.is_cut_off(node, ctx.now.mono);
+        (is_cut_off, route.placement.gains(node, route.slot), ctx.responses.lag(node, ctx.now.mono))
     });
     ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let none = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
@@ -205,7 +232,6 @@ mod tests {
     use crate::base::time::Duration;
     use crate::node::request::Command;
     use crate::node::testing::Bench;
-    use crate::ring::token::slot_of;
 
     #[test]
     fn a_forwarded_write_is_resent_only_by_the_generation_that_first_sent_it() {

@@ -323,7 +323,10 @@ fn home(route: &Route, request: &Request, ctx: &mut Context) -> Option<NodeId> {
         // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
         let is_ordinary = !route.placement.is_strong(&request.key);
         let is_fetching = |node| is_ordinary && ctx.view.standing(node).transfer.is_some();
-        replicas.sort_by_key(|&node| (is_fetching(node), ctx.responses.is_swamped(node, ctx.now.mono)));
+        let (responses, now) = (&ctx.responses, ctx.now.mono);
+        replicas.sort_by_key(|&node| {
+            (responses.is_cut_off(node, now), is_fetching(node), responses.is_swamped(node, now))
+        });
     }
     first_without_doubt(&replicas, &request.key, ctx).filter(|&home| home != ctx.me())
 }

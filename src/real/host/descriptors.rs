@@ -7,26 +7,58 @@ use crate::base::limits::MEMBERS_MAX;
 
 /// The number of file descriptors that a member may need for its files and peer connections.
 const PER_MEMBER: u64 = 1024;
+/// The incoming peer connections that [`PER_MEMBER`] includes.
+const PEERS_MIN: usize = 256;
+
+/// The numbers of connections that the limit allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Allowed {
+    pub clients: usize,
+    /// The incoming peer connections of each member.
+    pub peers: usize,
+}
 
 /// Raises the limit to accommodate the given numbers of clients and members. With the common default of 1,024, clients
-/// could use up all the descriptors and leave none for the node's next log. Idle connections to the peer port could do
-/// the same, so the function also makes room for them if the system allows it. Returns how many clients the limit
-/// allows.
-pub fn reserve(clients: usize, members: u16) -> usize {
-    let own = PER_MEMBER * u64::from(members);
-    let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));
+/// or idle connections to the peer port could use up all the descriptors and leave none for the node's next log.
+pub fn reserve(clients: usize, members: u16) -> Allowed {
+    let wanted = PER_MEMBER * u64::from(members) + clients as u64;
     let ample = wanted + MEMBERS_MAX as u64 * u64::from(members);
-    let Some(current) = current.filter(|&current| current < ample) else { return clients };
-    let raised = maximum.map_or(ample, |maximum| maximum.min(ample));
-    let limit =
-        setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(current, |()| raised);
-    if limit >= wanted {
-        return clients;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let mut limit = current.unwrap_or(ample);
+    if limit < ample {
+        let raised = maximum.map_or(ample, |maximum| maximum.min(ample));
+        limit =
+            setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(limit, |()| raised);
     }
-    let allowed = clients.min(limit.saturating_sub(own).max(limit / 4) as usize);
-    warn!(
-        "the open-file limit is {limit}, which allows only {allowed} clients: raise the limit to {wanted} \
-         (`ulimit -n`, or LimitNOFILE in systemd)"
-    );
+    let allowed = share(limit, clients, members);
+    if limit < wanted {
+        warn!(
+            "the open-file limit is {limit}, which allows only {} clients: raise the limit to {wanted} \
+             (`ulimit -n`, or LimitNOFILE in systemd)",
+            allowed.clients
+        );
+    }
     allowed
+}
+
+/// Divides `limit` descriptors among files, clients and peers, in that order.
+fn share(limit: u64, clients: usize, members: u16) -> Allowed {
+    let rest = limit.saturating_sub(PER_MEMBER * u64::from(members));
+    let spare = rest.saturating_sub(clients as u64) / u64::from(members.max(1));
+    Allowed {
+        clients: clients.min(rest.max(limit / 4) as usize),
+        peers: MEMBERS_MAX.min(PEERS_MIN.saturating_add(spare as usize)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_leave_descriptors_for_files() {
+        assert_eq!(share(65_536, 1_024, 2), Allowed { clients: 1_024, peers: MEMBERS_MAX });
+        assert_eq!(share(4_096, 1_024, 1), Allowed { clients: 1_024, peers: 2_304 });
+        assert_eq!(share(1_024, 1_024, 1), Allowed { clients: 256, peers: 256 });
+    }
 }

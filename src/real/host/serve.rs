@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use crate::real::admin::http::Admin;
 use crate::real::config::NodeConfig;
+use crate::real::host::descriptors::Allowed;
 use crate::real::host::error::ServeError;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::accept;
@@ -62,7 +63,8 @@ struct Process {
 
 impl Process {
     async fn start(config: &NodeConfig) -> Result<Process, ServeError> {
-        let clients_max = descriptors::reserve(config.redis.clients_max, config.members);
+        let Allowed { clients: clients_max, peers: peers_max } =
+            descriptors::reserve(config.redis.clients_max, config.members);
         let (node, redis) = (first_seed::recognised(config).await, Settings { clients_max, ..config.redis });
         let config = &NodeConfig { node, redis, ..config.clone() };
         let listener = Listener::open("clients", config.client).await.map_err(ServeError::Listen)?;
@@ -82,7 +84,7 @@ impl Process {
         {
             owners.spawn_on(owner.run(), runtime);
             let peers = Peers::new(config.node.cluster, config.trust, config.node.value_max, inbox.clone());
-            runtime.spawn(accept(ports.peers, peers, stop_peers.subscribe()));
+            runtime.spawn(accept(ports.peers, peers.at_most(peers_max), stop_peers.subscribe()));
             let server = Server { inbox: inbox.clone(), ..server.clone() };
             if let Some(http) = ports.http {
                 runtime.spawn(accept(

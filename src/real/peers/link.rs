@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
+use std::string::ToString;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::vec::Vec;
@@ -24,7 +26,8 @@ use crate::base::limits::{MEMBERS_MAX, frame_max};
 use crate::node::message::Message;
 use crate::node::outbox::Target;
 use crate::node::wire::{self, Sender};
-use crate::real::host::socket::{SILENCE, connect, fail_after};
+use crate::real::host::socket::{SILENCE, fail_after};
+use crate::real::peers::names::{self, Name, Resolver};
 use crate::real::peers::record::{Keys, spare_capacity};
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
@@ -51,6 +54,7 @@ pub struct Links {
     /// Once this many bytes are queued for one peer, further frames are dropped.
     queue_max: usize,
     timing: Timing,
+    resolver: Resolver,
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
@@ -114,7 +118,17 @@ impl Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         let queue_max = QUEUED_MAX * frame_max(value_max as usize);
         let timing = Timing { backoff_max: BACKOFF.1, patience: SILENCE };
-        Links { cluster, trust, queue_max, timing, runtime, nodes, links, fresh: Vec::new() }
+        Links {
+            cluster,
+            trust,
+            queue_max,
+            timing,
+            resolver: names::system,
+            runtime,
+            nodes,
+            links,
+            fresh: Vec::new(),
+        }
     }
 
     /// Makes a link with queued frames try to connect at least once per `interval`, and give up on frames after about
@@ -160,7 +174,8 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let link = Link::new(&self.runtime, address.clone(), self.trust.clone(), self.timing);
+            let name = Name { text: address.to_string(), resolver: self.resolver };
+            let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing);
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
@@ -185,15 +200,16 @@ impl Links {
 }
 
 impl Link {
-    fn new(runtime: &Handle, address: Address, trust: Trust, timing: Timing) -> Link {
+    fn new(runtime: &Handle, name: Name, trust: Trust, timing: Timing) -> Link {
         let queue = Arc::new(Queue::default());
-        let task = runtime.spawn(drive(address, trust, timing, queue.clone())).abort_handle();
+        let task = runtime.spawn(drive(name, trust, timing, queue.clone())).abort_handle();
         Link { queue, task }
     }
 }
 
-/// Waits until frames are queued, then connects to `address` and sends them.
-async fn drive(address: Address, trust: Trust, timing: Timing, queue: Arc<Queue>) {
+/// Waits until frames are queued, then connects to `name` and sends them.
+async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
+    let address = &name.text;
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
@@ -202,8 +218,8 @@ async fn drive(address: Address, trust: Trust, timing: Timing, queue: Arc<Queue>
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
-        match open(&address, &trust, refusals, timing.patience).await {
-            Ok((stream, keys)) => {
+        match open(&name, &trust, refusals, timing.patience).await {
+            Ok((connected, (stream, keys))) => {
                 if queued_since.take().unwrap_or(began).elapsed() >= timing.patience {
                     frames.clear();
                 }
@@ -212,8 +228,11 @@ async fn drive(address: Address, trust: Trust, timing: Timing, queue: Arc<Queue>
                 }
                 debug!("connected to {address}");
                 (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
-                if let Err(error) = carry(stream, keys, frames, &queue).await {
-                    info!("lost the connection to {address}: {error}; check that node's log for the cause");
+                tokio::select! {
+                    Err(error) = carry(stream, keys, frames, &queue) => {
+                        info!("lost the connection to {address}: {error}; check that node's log for the cause");
+                    }
+                    () = name.leaves(connected) => info!("{address} no longer resolves to {connected}; reconnecting"),
                 }
             }
             Err(error) => {
@@ -237,15 +256,16 @@ async fn drive(address: Address, trust: Trust, timing: Timing, queue: Arc<Queue>
     }
 }
 
+/// Returns the IP address that `name` led to and the greeted connection.
 async fn open(
-    address: &Address,
+    name: &Name,
     trust: &Trust,
     refusals: usize,
     patience: Duration,
-) -> io::Result<(Transport, Keys)> {
-    let stream = connect(&address.0, CONNECT).await?;
+) -> io::Result<(SocketAddr, (Transport, Keys))> {
+    let stream = name.connect(CONNECT).await?;
     fail_after(&stream, patience)?;
-    tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await?
+    Ok((stream.peer_addr()?, tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await??))
 }
 
 /// Writes `frames` and all subsequent frames until the connection closes. After the greeting, the peer never sends
@@ -273,8 +293,6 @@ mod tests {
     use crate::real::peers::greeting::answer;
     use crate::real::peers::record::Incoming;
     use crate::real::peers::secret::{Secret, Secrets};
-    use std::net::SocketAddr;
-    use std::string::ToString;
     use tokio::net::TcpListener;
 
     const CLUSTER: ClusterId = ClusterId(7);
@@ -341,6 +359,27 @@ mod tests {
         links.flush();
         stream.read(&mut bytes).await.expect("the connection is open");
         assert_eq!(bytes, frame());
+    }
+
+    /// Each lookup takes longer than a connection attempt may, and the name's first address never answers.
+    #[tokio::test]
+    async fn a_link_leaves_a_healthy_connection_when_its_name_moves() {
+        static RECORD: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        links.resolver = |_| {
+            std::thread::sleep(CONNECT + Duration::from_millis(100));
+            Ok(RECORD.lock().expect("no test panics with the lock").clone())
+        };
+        let (to, mut open) = (Target::Address(Address("peer:7000".into())), Vec::new());
+        for _ in 0..2 {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+            let addresses =
+                [SocketAddr::from(([127, 0, 0, 1], 1)), listener.local_addr().expect("it is bound")];
+            *RECORD.lock().expect("no test panics with the lock") = addresses.into();
+            let mut stream = accepted(&listener, &mut links, &to).await;
+            answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
+            open.push(stream);
+        }
     }
 
     /// The peer is initially down. It starts, closes the connection, and finally moves to a different address.

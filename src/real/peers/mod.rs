@@ -6,6 +6,7 @@
 
 pub mod greeting;
 pub mod link;
+pub mod names;
 pub mod peer;
 pub mod record;
 pub mod secret;

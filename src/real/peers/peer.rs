@@ -9,9 +9,11 @@
 //! Each connection is bound to the sender of its first frame. Per-node limits, such as a node's share of the backlog,
 //! therefore also apply to each connection.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::string::ToString;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::vec::Vec;
 
@@ -41,12 +43,37 @@ pub struct Peers {
     trust: Trust,
     /// The maximum frame length, in bytes.
     frame_max: usize,
+    /// The maximum number of connections.
+    max: usize,
     inbox: Inbox,
+    open: Arc<Mutex<Connections>>,
+}
+
+/// The open connections that have delivered a frame, each with its sender and its serial number.
+#[derive(Debug, Default)]
+struct Connections {
+    open: BTreeSet<(NodeId, u64)>,
+    count: u64,
+}
+
+impl Connections {
+    fn add(&mut self, node: NodeId) -> (NodeId, u64) {
+        self.count += 1;
+        self.open.insert((node, self.count));
+        (node, self.count)
+    }
+
+    /// Removes a connection and returns whether it was the sender's newest. After a partition, an older connection
+    /// may stay half open for a minute, so its end says nothing about the sender.
+    fn remove(&mut self, (node, serial): (NodeId, u64)) -> bool {
+        self.open.remove(&(node, serial));
+        self.open.range((node, serial)..=(node, u64::MAX)).next().is_none()
+    }
 }
 
 impl Serve for Peers {
     fn max(&self) -> usize {
-        MEMBERS_MAX
+        self.max
     }
 
     async fn serve(self, stream: Stream, proof: Proof, mut stop: watch::Receiver<bool>) {
@@ -71,13 +98,14 @@ impl Serve for Peers {
             }
             _ = stop.wait_for(|&stop| stop) => {}
         }
-        if let Some(node) = pinned {
-            self.inbox.deliver(Event::PeerClosed(node));
-        }
+        self.close(pinned);
     }
 
     fn refusal(&self) -> &'static [u8] {
-        warn!("refused a peer connection: {MEMBERS_MAX} connections are already open");
+        warn!(
+            "refused a peer connection: {} are already open; check the open-file limit (`ulimit -n`)",
+            self.max
+        );
         b""
     }
 }
@@ -129,7 +157,22 @@ impl Peers {
     /// frames, so the node's own limit applies.
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
         let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
-        Peers { cluster, trust, frame_max, inbox }
+        Peers { cluster, trust, frame_max, max: MEMBERS_MAX, inbox, open: Arc::default() }
+    }
+
+    /// Limits the number of connections.
+    pub fn at_most(self, max: usize) -> Peers {
+        Peers { max, ..self }
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Connections> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn close(&self, pinned: Option<(NodeId, u64)>) {
+        if let Some((node, _)) = pinned.filter(|&connection| self.connections().remove(connection)) {
+            self.inbox.deliver(Event::PeerClosed(node));
+        }
     }
 
     /// Receives frames until the peer closes the connection, sends an invalid frame, or takes longer than `patience` to
@@ -138,7 +181,7 @@ impl Peers {
         &self,
         mut stream: Incoming<impl AsyncRead + Unpin>,
         patience: Duration,
-        pinned: &mut Option<NodeId>,
+        pinned: &mut Option<(NodeId, u64)>,
     ) -> io::Result<()> {
         let mut input = Vec::new();
         // The first frame's timeout starts immediately, so a connection that sends nothing is eventually closed.
@@ -164,7 +207,7 @@ impl Peers {
 
     /// Moves all complete frames from the front of `input` into the inbox and returns whether there were any. All
     /// frames must come from the `pinned` node, which is the sender of the first frame.
-    fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<NodeId>) -> Result<bool, Refused> {
+    fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<(NodeId, u64)>) -> Result<bool, Refused> {
         let mut used = 0;
         while let Some(length) = wire::frame_length(&input[used..])? {
             if length > self.frame_max {
@@ -172,9 +215,9 @@ impl Peers {
             }
             let Some(frame) = input.get(used..used + length) else { break };
             let (sender, message) = wire::decode(self.cluster, frame)?;
-            let first = *pinned.get_or_insert_with(|| {
+            let (first, _) = *pinned.get_or_insert_with(|| {
                 self.inbox.deliver(Event::PeerConnected(sender.node));
-                sender.node
+                self.connections().add(sender.node)
             });
             if sender.node != first {
                 return Err(Refused::Sender { first, then: sender.node });
@@ -252,6 +295,20 @@ mod tests {
         let mut both = [frame(CLUSTER), frame(ClusterId(8))].concat();
         assert_eq!(peers.take(&mut both, &mut None), Err(Refused::Wire(WireError::Cluster)));
         assert_eq!(received(&mut outlet), 1, "the preceding frame should be accepted");
+    }
+
+    #[test]
+    fn the_end_of_a_connection_is_reported_only_if_its_sender_has_no_newer_one() {
+        let (peers, mut outlet) = peers();
+        let mut connections = [None; 2];
+        for pinned in &mut connections {
+            assert_eq!(peers.take(&mut frame(CLUSTER), pinned), Ok(true));
+        }
+        let reported = connections.map(|pinned| {
+            peers.close(pinned);
+            std::iter::from_fn(|| outlet.take()).any(|event| matches!(event, Event::PeerClosed(_)))
+        });
+        assert_eq!(reported, [false, true]);
     }
 
     fn frame_of(node: u64, generation: u32) -> Vec<u8> {

@@ -59,6 +59,8 @@ pub struct Debugger {
     pub opening: String,
     /// The number of columns available for output.
     pub width: usize,
+    /// The event at which `goto TIME` stopped, and that time. The event may be much earlier.
+    pub target: Option<(u64, Instant)>,
 }
 
 type Answer = Result<Reply, String>;
@@ -84,7 +86,11 @@ impl Debugger {
             ["next" | "n", count] => self.go_by(number(count)?),
             ["back" | "b"] => self.go_by(-1),
             ["back" | "b", count] => self.go_by(-number(count)?),
-            ["goto" | "g", place] => self.go_to(place),
+            ["goto" | "g", place] => {
+                let reply = self.go_to(place)?;
+                self.target = seconds(place).map(|at| (self.session.events(), at));
+                Ok(reply)
+            }
             ["until" | "u", ref words @ ..] => self.until(Condition::parse(self.session.world(), words)?),
             ["since" | "s", ref condition @ ..] => self.since(condition),
             ["show"] => Ok(self.look(show::cluster, data::cluster)),
@@ -277,10 +283,14 @@ impl Debugger {
         };
         let mut fault: Table =
             text.parse().map_err(|error: toml::de::Error| complain(error.message().into()))?;
-        let at = draws::span(self.session.world().now().since(Instant::ZERO));
+        let now = self.session.world().now();
+        let target = self.target.filter(|&(event, at)| event == self.session.events() && at >= now);
+        // The moment at the target time includes all events at that time, so the fault comes just after it.
+        let at = draws::span(Duration(target.map_or(now.0, |(_, at)| at.0.saturating_add(1))));
         fault.iter_mut().filter_map(|(_, body)| body.as_table_mut()).for_each(|body| {
             body.entry("at").or_insert(at.clone());
         });
+        let typed = fault.iter().map(|(kind, body)| format!("{kind} = {body}")).collect::<Vec<_>>().join(" ");
         let mut table: Table = self.text.parse().expect("the text has already been parsed");
         for drawn in ["regression", "rates", "swarm", "adversary", "expect"] {
             table.remove(drawn);
@@ -290,7 +300,10 @@ impl Debugger {
             let allowed = wrong.allowed.map(|allowed| format!(", allowed: {allowed}")).unwrap_or_default();
             complain(format!("{}{allowed}", wrong.message))
         })?;
-        self.change(Edit::Faults { typed: text.trim().into(), faults: scenario.faults })
+        let is_late = scenario.faults.iter().any(|fault| fault.at < now);
+        let late = if is_late { "that time has passed, so the fault starts now\n" } else { "" };
+        let Reply { text, data } = self.change(Edit::Faults { typed, faults: scenario.faults })?;
+        Ok(Reply { text: format!("{late}{text}"), data })
     }
 
     fn verdict(&self) -> Reply {

@@ -1,20 +1,22 @@
 //! The debugger's answers as JSON, for scripts. Nodes are numbered from 1, as in a history.
 
 use std::collections::BTreeSet;
-use std::string::{String, ToString};
 use std::vec::Vec;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::session::Session;
 use super::show;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::view::{Leaf, View};
 use crate::member::view::Belief;
 use crate::node::outlook::Outlook;
+use crate::node::request::Rejection;
+use crate::node::wire;
 use crate::repair::hint::TargetHints;
 use crate::sim::drive::run::Ended;
 use crate::sim::explain::words;
@@ -38,7 +40,7 @@ pub fn cluster(world: &World) -> Value {
         "at_ns": world.now().0,
         "nodes": world.hosts().iter().map(node).collect::<Value>(),
         "faults": show::faults(world).collect::<Value>(),
-        "waiting": operations(world, world.open_indices()),
+        "waiting": world.open_indices().map(|index| operation(world, index)).collect::<Value>(),
         "facts": world.facts().map(|(fact, count)| (fact.name(), count)).collect::<Value>(),
     })
 }
@@ -54,7 +56,10 @@ pub fn node(host: &Host) -> Value {
 }
 
 fn outlook(of: &Outlook) -> Value {
-    let belief = |it: &Belief| json!({ "node": it.node.0, "suspected": it.suspected, "down": it.down, "accusers": numbers(&it.accusers) });
+    let belief = |Belief { node, suspected, down, accusers }: &Belief| {
+        let accusers = numbers(accusers);
+        json!({ "node": node.0, "suspected": suspected, "down": down, "accusers": accusers })
+    };
     let hints =
         |it: &TargetHints| json!({ "target": it.target.0, "count": it.hints, "in_flight": it.in_flight });
     let open = of.open;
@@ -74,34 +79,62 @@ fn numbers(nodes: &[NodeId]) -> Value {
     nodes.iter().map(|node| node.0).collect()
 }
 
-/// Each node's copy of a key, and all operations on the key so far.
+/// Each node's copy of a key, and all operations on the key so far. A write lists the nodes whose copy covers it.
 pub fn key(world: &World, key: &Bytes) -> Value {
     let on = |host: &Host| {
-        let keeps_hint = host.node.as_ref().map(|node| node.keeps_hint(key));
-        json!({ "node": host.id().0, "copy": copy(host, key), "keeps_hint": keeps_hint })
+        let now = host.clock.read(world.now()).wall;
+        let exists = read(host, key).and_then(Result::ok).map(|held| held.exists(now));
+        json!({ "node": host.id().0, "copy": copy(read(host, key)), "exists": exists, "hints": hints(host, key) })
     };
-    let concerned = (0..world.history().len()).filter(|&index| world.history()[index].key == *key);
+    let copies: Vec<_> =
+        world.hosts().iter().filter_map(|host| Some((host.id().0, read(host, key)?.ok()?))).collect();
+    let concerned = world.history().iter().enumerate().filter(|(_, one)| one.key == *key);
+    let operations = concerned.map(|(index, one)| {
+        let mut object = operation(world, index);
+        if let Some(dot) = one.dot() {
+            let covering = copies.iter().filter(|(_, held)| held.clock().covers(dot));
+            object["covered_by"] = covering.map(|(node, _)| *node).collect();
+        }
+        object
+    });
     json!({
         "key": text(key),
         "replicas": numbers(&show::replicas(world, key)),
         "nodes": world.hosts().iter().map(on).collect::<Value>(),
-        "operations": operations(world, concerned),
+        "operations": operations.collect::<Value>(),
     })
 }
 
-/// A node's copy of a key, or null if the node is not running.
-fn copy(host: &Host, key: &[u8]) -> Value {
-    match host.node.as_ref().map(|node| node.reader(&host.disk).read(key)) {
+/// Returns a node's copy of a key, or `None` if the node is not running.
+fn read(host: &Host, key: &[u8]) -> Option<Result<Siblings, Rejection>> {
+    host.node.as_ref().map(|node| node.reader(&host.disk).read(key))
+}
+
+fn hints(host: &Host, key: &[u8]) -> Vec<Value> {
+    let Some(node) = host.node.as_ref().filter(|node| node.keeps_hint(key)) else { return Vec::new() };
+    let mut reader = node.reader(&host.disk);
+    let hints = node.outlook().hints.into_iter().map(|kept| (kept.target, reader.hint(kept.target, key)));
+    let hints = hints.filter(|(_, hint)| !hint.as_ref().is_ok_and(Siblings::is_empty));
+    hints.map(|(target, hint)| json!({ "target": target.0, "copy": copy(Some(hint)) })).collect()
+}
+
+fn copy(read: Option<Result<Siblings, Rejection>>) -> Value {
+    match read {
         Some(Ok(held)) => siblings(&held),
         Some(Err(_)) => json!({ "damaged": true }),
         None => Value::Null,
     }
 }
 
+/// A dot in the format of a history.
+fn dot(Dot { actor, counter }: &Dot) -> Value {
+    json!({ "node": actor.node.0, "epoch": actor.epoch, "counter": counter })
+}
+
 fn siblings(held: &Siblings) -> Value {
     let versions = held.versions().iter().map(|version| {
         let (value, until) = (version.value.as_deref().map(text), version.until.map(|until| until.0));
-        json!({ "dot": version.dot.to_string(), "value": value, "stamp": version.stamp.0, "until": until })
+        json!({ "dot": dot(&version.dot), "value": value, "stamp_ns": version.stamp.0, "until_ns": until })
     });
     let typed = held.holds_parts().and_then(|holds| held.view(holds)).map(|view| match view {
         View::Leaf(only) => leaf(&only),
@@ -109,7 +142,13 @@ fn siblings(held: &Siblings) -> Value {
             json!({ "map": fields.iter().map(|(name, field)| json!([text(name), leaf(field)])).collect::<Value>() })
         }
     });
-    json!({ "clock": held.clock().to_string(), "versions": versions.collect::<Value>(), "typed": typed })
+    let (clock, dots) = (held.clock(), |dots: &[Dot]| dots.iter().map(dot).collect::<Value>());
+    json!({
+        "clock": { "floor": clock.floor(), "entries": dots(clock.entries()), "cloud": dots(clock.cloud()) },
+        "versions": versions.collect::<Value>(),
+        "typed": typed,
+        "ballot": held.ballot().map(|it| json!({ "layout": it.newest, "round": it.round, "node": it.node.0 })),
+    })
 }
 
 fn leaf(leaf: &Leaf) -> Value {
@@ -120,25 +159,19 @@ fn leaf(leaf: &Leaf) -> Value {
     }
 }
 
-/// The operations at `indices` as lines of a history, each with its `number`.
-pub fn operations(world: &World, indices: impl IntoIterator<Item = usize>) -> Value {
-    let numbered = |index: usize| {
-        let line = history::to_line(&world.history()[index]);
-        let mut object: Map<String, Value> =
-            serde_json::from_str(&line).expect("a history line is an object");
-        object.insert("number".into(), (index + 1).into());
-        object
-    };
-    indices.into_iter().map(numbered).collect()
+/// The operation at `index` as a line of a history, with its `number`.
+pub fn operation(world: &World, index: usize) -> Value {
+    let line = history::to_line(&world.history()[index]);
+    let mut object: Value = serde_json::from_str(&line).expect("a history line is JSON");
+    object["number"] = (index + 1).into();
+    if world.open_indices().any(|open| open == index) {
+        object["outcome"] = "open".into();
+    }
+    object
 }
 
 pub fn frames(world: &World, node: Option<usize>) -> Value {
-    let frames = show::in_flight(world, node).map(|frame| {
-        let mut object = event(world, frame.at, frame.event);
-        object["obstacle"] = frame.obstacle.into();
-        object
-    });
-    frames.collect()
+    show::in_flight(world, node).map(|(at, frame)| event(world, at, frame)).collect()
 }
 
 pub fn pending(world: &World, count: usize) -> Value {
@@ -147,7 +180,10 @@ pub fn pending(world: &World, count: usize) -> Value {
 
 fn event(world: &World, at: Instant, event: &Event) -> Value {
     let mut object = json!({ "at_ns": at.0, "kind": event.label().0, "what": words::event(world, event) });
-    if let Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. } = event {
+    if let Event::Deliver { from, to, frame, .. } | Event::Garbled { from, to, frame, .. } = event {
+        let message = wire::decode(world.scenario().nodes[0].cluster, frame).ok();
+        object["key"] = message.and_then(|(_, message)| words::key(&message).map(|key| text(key))).into();
+        object["obstacle"] = show::obstacle(world, at, event).into();
         (object["from"], object["to"]) = ((from + 1).into(), (to + 1).into());
     }
     object
@@ -159,7 +195,7 @@ pub fn differences(old: &World, new: &World) -> Value {
     let mut copies = Vec::new();
     for key in keys {
         for (was, is) in old.hosts().iter().zip(new.hosts()).filter(|(was, is)| was.is_up() && is.is_up()) {
-            let (old, new) = (copy(was, key), copy(is, key));
+            let (old, new) = (copy(read(was, key)), copy(read(is, key)));
             if old != new {
                 copies.push(json!({ "key": text(key), "node": is.id().0, "old": old, "new": new }));
             }

@@ -10,12 +10,12 @@ use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
 
+use super::show;
 use crate::base::time::Instant;
 use crate::sim::drive::conclude::is_undamaged;
 use crate::sim::drive::heal::{ASK_EVERY, has_recovered};
 use crate::sim::drive::run::{self, Ended, TELL_EVERY};
 use crate::sim::drive::simulation::Simulation;
-use crate::sim::explain::words;
 use crate::sim::report::story;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::fault::Fault;
@@ -151,7 +151,12 @@ impl Session {
         self.last = None;
         if self.events() < event {
             let line = self.world().next_event().map(|(at, event)| {
-                format!("#{} {} {}", self.events() + 1, story::exact(at), words::event(self.world(), event))
+                format!(
+                    "#{} {} {}",
+                    self.events() + 1,
+                    story::exact(at),
+                    show::event(self.world(), at, event)
+                )
             });
             self.last = line.filter(|_| self.step());
             if self.last.is_none() && self.events() > 0 {

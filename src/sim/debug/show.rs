@@ -43,34 +43,37 @@ pub fn faults(world: &World) -> impl Iterator<Item = String> {
         .map(|(fault, _)| format!("{} {}", fault.action.kind(), fault.action.whom()))
 }
 
-/// A frame on its way between two nodes.
-pub struct InFlight<'a> {
-    pub at: Instant,
-    pub event: &'a Event,
-    /// The reason why the frame will not arrive unless something changes.
-    pub obstacle: Option<&'static str>,
+/// Returns the frames in flight and their arrival times. If `node` is given, returns only frames to or from it.
+pub fn in_flight(world: &World, node: Option<usize>) -> impl Iterator<Item = (Instant, &Event)> {
+    let is_wanted = move |(from, to)| node.is_none_or(|node| node == from || node == to);
+    world.pending().filter(move |(_, event)| ends(event).is_some_and(is_wanted))
 }
 
-/// Returns the frames in flight. If `node` is given, returns only frames to or from it.
-pub fn in_flight(world: &World, node: Option<usize>) -> impl Iterator<Item = InFlight<'_>> {
-    world.pending().filter_map(move |(at, event)| {
-        let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { return None };
-        let (from, to) = (from as usize, to as usize);
-        let obstacle = match (world.network().would_stop(from, to, at), world.hosts()[to].is_up()) {
-            (true, _) => Some("the link is cut"),
-            (false, false) => Some("the recipient is not running"),
-            (false, true) => None,
-        };
-        node.is_none_or(|node| node == from || node == to).then_some(InFlight { at, event, obstacle })
-    })
+/// Returns the sender and the recipient of a frame, or `None` for any other event.
+fn ends(event: &Event) -> Option<(usize, usize)> {
+    let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { return None };
+    Some((from as usize, to as usize))
 }
 
-/// Lists the frames [in flight](in_flight) and their arrival times.
+/// Returns the reason why a frame that is due at `at` will not arrive unless something changes.
+pub fn obstacle(world: &World, at: Instant, event: &Event) -> Option<&'static str> {
+    let (from, to) = ends(event)?;
+    match (world.network().would_stop(from, to, at), world.hosts()[to].is_up()) {
+        (true, _) => Some("the link is cut"),
+        (false, false) => Some("the recipient is not running"),
+        (false, true) => None,
+    }
+}
+
+/// Describes an event that is due at `at`, and its [`obstacle`], if any.
+pub fn event(world: &World, at: Instant, event: &Event) -> String {
+    let obstacle = obstacle(world, at, event).map(|why| format!(" ({why})")).unwrap_or_default();
+    words::event(world, event) + &obstacle
+}
+
+/// Lists the frames [in flight](in_flight).
 pub fn frames(world: &World, node: Option<usize>) -> String {
-    let line = |InFlight { at, event, obstacle }| {
-        let obstacle = obstacle.map(|obstacle| format!(" ({obstacle})")).unwrap_or_default();
-        format!("  {:>12}  {}{obstacle}\n", story::exact(at), words::event(world, event))
-    };
+    let line = |(at, frame)| format!("  {:>12}  {}\n", story::exact(at), event(world, at, frame));
     let text: String = in_flight(world, node).map(line).collect();
     if text.is_empty() { "no frames are in flight\n".into() } else { text }
 }

@@ -11,6 +11,7 @@ use super::condition::Condition;
 use super::session::Session;
 use super::{Reply, show};
 use crate::base::bytes::Bytes;
+use crate::node::fact::Fact;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
 use crate::sim::report::{stats, story};
@@ -75,7 +76,8 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> Re
 }
 
 /// Explains why one node believes that another is down. Shows the last frame received from the other node, the first
-/// few suspicions received after that frame, and the latest faults. Nodes are numbered from 0.
+/// few suspicions received after that frame, the latest faults, and the event that decided the matter. Nodes are
+/// numbered from 0.
 pub fn down(
     session: &mut Session,
     (node, whom): (usize, usize),
@@ -104,8 +106,11 @@ pub fn down(
     };
     let suspicions = rows[last..].iter().filter(|row| accuses(row)).take(SUSPICIONS);
     let faults = rows.iter().rev().filter(|row| row.kind == Kind::Fault).take(SUSPICIONS);
-    let mut shown: Vec<Row> = [&rows[last]].into_iter().chain(suspicions).chain(faults).cloned().collect();
+    let decisive = rows.iter().rfind(|row| row.to == to && row.facts.contains(&Fact::MemberDown.name()));
+    let shown = [&rows[last]].into_iter().chain(suspicions).chain(faults).chain(decisive);
+    let mut shown: Vec<Row> = shown.cloned().collect();
     shown.sort_by_key(|row| row.event);
+    shown.dedup();
     let when = if condition.holds() { "since" } else { "no longer true; it last became true at" };
     let text = format!("{when} event #{event}\n{}", draw(&shown, width));
     Reply { text, data: json!({ "holds": condition.holds(), "since": event, "events": shown }) }
@@ -132,7 +137,7 @@ fn course(session: &mut Session, index: usize, width: usize) -> Reply {
     let (client, key) = (operation.client, operation.key.clone());
     let (start, end) = (operation.start, stats::waited_until(world, operation));
     let mut text = format!("{}, after {}\n", story::numbered(world, index), end.since(start));
-    let described = super::data::operations(world, [index]);
+    let described = super::data::operation(world, index);
     // List the concurrent operations on the same key, because their frames also appear in the diagram.
     let mut concurrent = world.history().iter().enumerate().filter(|&(place, other)| {
         place != index && other.key == key && other.start < end && stats::waited_until(world, other) > start
@@ -152,5 +157,5 @@ fn course(session: &mut Session, index: usize, width: usize) -> Reply {
             .any(|lane| matches!(lane, Lane::Client(other) if *other != client))
     };
     let rows: Vec<Row> = recorder.rows.into_iter().filter(|row| is_during(row) && !is_other(row)).collect();
-    Reply { text: text + &draw(&rows, width), data: json!({ "operation": described[0], "events": rows }) }
+    Reply { text: text + &draw(&rows, width), data: json!({ "operation": described, "events": rows }) }
 }

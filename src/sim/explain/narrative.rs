@@ -38,7 +38,7 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
 fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
     let is_marked = diagram.mark(row).is_some_and(|mark| mark != SENDER);
     match row.kind {
-        _ if matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
+        _ if row.is_excess || matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
         Kind::Fault => Some(4),
         _ if row.is_too_late => Some(3),
         _ if is_marked && !row.changed.is_empty() => Some(3),

@@ -103,6 +103,9 @@ pub struct Row {
     /// Whether the node neither sent nor wrote anything as a result of the event.
     #[serde(skip)]
     pub is_idle: bool,
+    /// Whether a fact exceeded the scenario's limit as a result of the event.
+    #[serde(skip)]
+    pub is_excess: bool,
 }
 
 impl Row {
@@ -126,6 +129,7 @@ impl Row {
             changed,
             is_chance: false,
             is_idle: true,
+            is_excess: false,
         }
     }
 }
@@ -242,7 +246,12 @@ impl Recorder {
         let place = self.place_of(self.input_of(world.events()));
         for ((fact, count), before) in world.facts().zip(&mut self.facts) {
             if let Some(place) = place.filter(|_| count > *before) {
-                self.rows[place].facts.push(fact.name());
+                let row = &mut self.rows[place];
+                row.facts.push(fact.name());
+                if world.scenario().expect.limit(fact).is_some_and(|most| (*before..count).contains(&most)) {
+                    row.changes.push(format!("{} exceeds its limit", fact.name()));
+                    (row.is_excess, row.concerns_key) = (true, true);
+                }
             }
             *before = count;
         }

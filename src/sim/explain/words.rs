@@ -67,7 +67,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
 }
 
 /// Returns the key of a single-key message, or `None` for a response or any other message.
-fn key(message: &Message) -> Option<&Bytes> {
+pub fn key(message: &Message) -> Option<&Bytes> {
     match message {
         Message::Forward { request, .. } => Some(&request.key),
         Message::Store { key, .. }

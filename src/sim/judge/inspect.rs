@@ -198,6 +198,12 @@ impl Reader {
         self.node.store().load(key, &mut self.disk).map_err(|_| Rejection::Damaged)
     }
 
+    /// Returns the node's hint for `target` and `key`, which is empty if there is none.
+    pub fn hint(&mut self, target: NodeId, key: &[u8]) -> Result<Siblings, Rejection> {
+        hint_store::load_all(self.node.store(), key, &[target], &mut self.disk)
+            .map_err(|_| Rejection::Damaged)
+    }
+
     /// Returns whether the node considers its Merkle trees exact even though they differ from its data.
     pub fn has_wrong_trees(&mut self) -> bool {
         let store = self.node.store();

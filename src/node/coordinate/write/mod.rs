@@ -121,6 +121,10 @@ impl Writes {
                 // them.
                 return Err(Rejection::DiskFull);
             }
+            if replica.store.engine.is_behind() {
+                // The write is rejected before the query, while it can still be passed on.
+                return Err(Rejection::Overloaded);
+            }
             self.questions.ask(asker, route, request, consistency, None, ctx);
             return Ok(());
         };
@@ -188,6 +192,11 @@ impl Writes {
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
             let rejection = if let Learned::TooLittle(why) = learned { why } else { Rejection::Overloaded };
             return answer(asker, Outcome::Rejected(rejection), ctx);
+        }
+        if replica.is_backlogged(ctx.me(), ctx) {
+            // A query does not count towards the backlog. The replicas would refuse the write after it had been stored
+            // here, and its outcome would be unknown.
+            return answer(asker, Outcome::Rejected(Rejection::Overloaded), ctx);
         }
         consistency.timeout = deadline.since(ctx.now.mono);
         let route = Route { placement, slot: slot_of(&request.key), zone: &zone };

@@ -1,0 +1,71 @@
+//! Resolves the host names of peers.
+//!
+//! A frame does not name its recipient. If a stale DNS record points to an IP address that another member has taken
+//! over, the link connects to the wrong member, and the connection never fails. A link therefore keeps checking that
+//! the name still leads to the other end of its connection.
+
+use std::future;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::string::{String, ToString};
+use std::time::Duration;
+use std::vec::Vec;
+
+use crate::real::host::socket::{self, Stream};
+
+/// The timeout for a lookup. The system's resolver needs five seconds to skip each name server that is down.
+const LOOKUP: Duration = Duration::from_secs(30);
+/// The first and the longest pause between checks of a connection. A stale record soon expires, so the pause doubles.
+const CHECKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+
+/// A blocking function that resolves `host:port`.
+pub type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
+
+pub fn system(name: &str) -> io::Result<Vec<SocketAddr>> {
+    name.to_socket_addrs().map(Iterator::collect)
+}
+
+/// A peer's address as `host:port`.
+#[derive(Clone, Debug)]
+pub struct Name {
+    pub text: String,
+    pub resolver: Resolver,
+}
+
+impl Name {
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(literal) = self.text.parse() {
+            return Ok([literal].into());
+        }
+        let Name { text, resolver } = self.clone();
+        let lookup = tokio::time::timeout(LOOKUP, tokio::task::spawn_blocking(move || resolver(&text)));
+        lookup.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the name lookup timed out"))??
+    }
+
+    /// Connects to the first of the name's addresses that answers within `patience`.
+    pub async fn connect(&self, patience: Duration) -> io::Result<Stream> {
+        let mut failure = io::Error::other("the name has no address");
+        for address in self.resolve().await? {
+            match socket::connect(&address.to_string(), patience).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Completes once the name no longer resolves to `connected`. A failed lookup proves nothing.
+    pub async fn leaves(&self, connected: SocketAddr) {
+        if self.text.parse::<SocketAddr>().is_ok() {
+            return future::pending().await;
+        }
+        let mut pause = CHECKS.0;
+        loop {
+            tokio::time::sleep(pause).await;
+            if self.resolve().await.is_ok_and(|addresses| !addresses.contains(&connected)) {
+                return;
+            }
+            pause = (pause * 2).min(CHECKS.1);
+        }
+    }
+}
