@@ -206,6 +206,8 @@ facts! {
     LaggingAvoided = "lagging_avoided",
     /// A replica could not reach a quorum for a forwarded write, although the sender could reach the other replicas.
     CoordinatorCutOff = "coordinator_cut_off",
+    /// A node that could not store a new layout forwarded a request to another node.
+    OutdatedForwarded = "outdated_forwarded",
     /// A disk problem prevented a replica from coordinating a write, so it forwarded the write to another replica.
     WritePassedOn = "write_passed_on",
     /// A write timed out before every replica had acknowledged it.

@@ -1,5 +1,7 @@
 //! Layout changes: how a node's mechanisms and identity adapt to the layouts that its cluster adopts.
 
+use alloc::boxed::Box;
+
 use crate::base::id::NodeId;
 use crate::disk::DiskError;
 use crate::member::gossip::Standing;
@@ -11,6 +13,7 @@ use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
+use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::ring::history::History;
@@ -36,6 +39,12 @@ pub fn adopt(
         // other nodes would treat those writes as deleted.
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
+    if before.is_none() && history.newest().member(shared.identity.node).is_some() && env.disk.responds() {
+        // A layout does not contain addresses. If a crash erased the description of a member that this node has only
+        // just met, the node could never recognise that member's replacement.
+        cluster.remember_members(&mut at.replica.store, env.disk);
+        at.replica.store.engine.sync_now(env.disk).ok();
+    }
     if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
         if at.dissolve(&history.newest().strong, ctx).is_err() {
@@ -45,6 +54,11 @@ pub fn adopt(
     }
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
+        Adopted::Unsaved => {
+            at.coordinator.is_outdated |=
+                before.is_some_and(|before| history.id().is_newer_than(before.id()));
+            return Ok(());
+        }
         // This node may have belonged to the other cluster and then lost its disk, so it starts a new incarnation.
         Adopted::OtherCluster => {
             life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
@@ -54,6 +68,7 @@ pub fn adopt(
         }
         Adopted::News => {}
     }
+    at.coordinator.is_outdated = false;
     if let Some(before) = before {
         at.relocate(&before, &mut shared.context(cluster.view(), cluster.placement(), env));
     }
@@ -113,9 +128,14 @@ pub fn on_decision(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
-    let (decided, messages) = cluster.on_decision(from, decision, &shared.identity, &mut shared.rng, env)?;
+    let (decided, mut messages) =
+        cluster.on_decision(from, decision, &shared.identity, &mut shared.rng, env)?;
     if let Some(history) = decided {
         adopt(&history, shared, cluster, at, env)?;
+        if cluster.layout() != history.id() && from != shared.identity.node {
+            // This node cannot store the layout, so the last voter has to spread it.
+            messages.push((from, Message::Layouts(Box::new(history))));
+        }
     }
     send(messages, shared, cluster, env);
     Ok(())

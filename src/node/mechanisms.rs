@@ -9,7 +9,7 @@ use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
-use crate::node::coordinate::{Coordinator, HOPS_MAX};
+use crate::node::coordinate::{Coordinator, HOPS_MAX, list};
 use crate::node::dissolve;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
@@ -48,8 +48,7 @@ impl Mechanisms {
         let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
         let from = sender.node;
         if let Some(placement) = ctx.placement.filter(|placement| placement.id() != sender.layout)
-            && (placement.is_of_other_cluster(sender.layout)
-                || message.for_quorum().is_some_and(|key| placement.is_outdated(sender.layout, slot_of(key))))
+            && (placement.is_of_other_cluster(sender.layout) || is_outdated(sender, &message, placement))
         {
             ctx.fact(Fact::OutdatedRefused);
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
@@ -218,6 +217,10 @@ impl Mechanisms {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
         replica.store.floor.place(replica.completeness.complete_slots(ctx));
+        if replica.store.floor.series() > 0 {
+            // A restart derives the slots again, but a reader of the disk alone depends on the recorded ones.
+            replica.store.floor.record(&mut replica.store.engine, ctx.disk).ok();
+        }
         repair.sweep.relocate();
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {
             replica.numbering.gain();
@@ -276,6 +279,15 @@ impl Mechanisms {
     }
 }
 
+/// Returns whether `message` belongs to a quorum operation whose coordinator does not know the current replicas.
+fn is_outdated(sender: Sender, message: &Message, placement: &Placement) -> bool {
+    let is_moved = |slot| placement.is_outdated(sender.layout, slot);
+    match message {
+        Message::List { range, .. } => list::runs(placement, range.from.0, range.to).any(is_moved),
+        _ => message.for_quorum().map(|key| slot_of(key)).is_some_and(is_moved),
+    }
+}
+
 /// Records what a message reveals about its sender's health and about this node's load.
 fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
     if message.is_response() {
@@ -328,6 +340,18 @@ mod tests {
         assert!(matches!(reply(&kept, older.id()), Message::Fetched { .. }));
         // A node from a different cluster of the same name may follow different rules for this key.
         let other = LayoutId { founding: 5, ..history.id() };
-        assert_eq!(reply(&kept, other), Message::Layouts(Box::new(history)));
+        assert_eq!(reply(&kept, other), Message::Layouts(Box::new(history.clone())));
+        for (key, is_refused) in [(moved, true), (kept, false)] {
+            let slot = slot_of(&key);
+            let range = Box::new(ListRange { from: (slot, key), to: Slot(slot.0 + 1), max: 1 });
+            let sender = Sender {
+                node: NodeId(2),
+                generation: Generation::nth(1),
+                layout: older.id(),
+                version: VERSION,
+            };
+            bench.act(|_, ctx| at.on_message(sender, Message::List { op: OpId(9), range }, ctx));
+            assert_eq!(matches!(bench.sent()[..], [(_, Message::Layouts(_))]), is_refused);
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::member::load::Load;
 use crate::member::meter::Signals;
 use crate::node::cluster::force;
 use crate::node::cluster::plan::{self, Orders};
+use crate::node::cluster::turn::Role;
 use crate::node::look::Look;
 use crate::node::repair::tombstones::{self, SweepWait};
 use crate::node::wire;
@@ -290,6 +291,6 @@ impl Look<'_> {
             let forced = force::without(&orders.gone, me, self.placement()?, view)?;
             return Some(Ok(forced.newest().clone()));
         }
-        plan::next(me, self.placement()?, orders, false, view, &|_, _| true)
+        plan::next(me, self.placement()?, orders, Role::Manual, view, &|_, _| true)
     }
 }

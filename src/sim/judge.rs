@@ -164,7 +164,8 @@ impl Judge {
         let majority = majority::after(world, &self.ghost, *host, is_replaced);
         // A forced layout voids the guarantees of quorums, just as an unnoticed loss of data does.
         let is_forcible = majority == Majority::Forcible && world.scenario().forces_takeovers();
-        let harm = Harm { at, node: *host, forgets: *forgets || is_forcible || !lost.versions.is_empty() };
+        let node = disk_owner(world, *host);
+        let harm = Harm { at, node, forgets: *forgets || is_forcible || !lost.versions.is_empty() };
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
         // A node cannot repair damage without another replica.
@@ -189,7 +190,7 @@ impl Judge {
             if is_curable {
                 self.ghost.note_old_copy();
             }
-            self.note_bad_disk(world, *host);
+            self.ghost.note_bad_disk(node);
         }
         allowed
     }
@@ -208,11 +209,6 @@ impl Judge {
         self.vote_ledger.excuse_unless(host, |key, ballot| {
             stores.iter_mut().any(|store| store.load(key).is_some_and(|state| state.ballot() >= Some(ballot)))
         });
-    }
-
-    /// Records a fault on the disk in `host`. If disks have been swapped, that disk may belong to a different node.
-    fn note_bad_disk(&mut self, world: &World, host: usize) {
-        self.ghost.note_bad_disk(remains::owner(&world.hosts()[host]).and_then(host_of).unwrap_or(host));
     }
 
     /// Records the observations from the last event in `world`.
@@ -556,4 +552,9 @@ fn replicas_for<'a>(world: &'a World, operation: &Operation) -> &'a [NodeId] {
     let asked = &world.hosts()[operation.node as usize - 1];
     let own = asked.node.as_ref().or(asked.closed.as_ref()).and_then(Core::placement);
     own.or(asked.placement.as_ref()).map_or(&[], |placement| placement.replicas(slot_of(&operation.key)))
+}
+
+/// Returns the node whose disk is in `host`. If disks have been swapped, it is a different node.
+fn disk_owner(world: &World, host: usize) -> usize {
+    remains::owner(&world.hosts()[host]).and_then(host_of).unwrap_or(host)
 }

@@ -105,6 +105,8 @@ pub struct World {
     facts: Vec<u64>,
     /// The moments at which facts first exceeded the scenario's limits, in order.
     excesses: Vec<Excess>,
+    /// The first occurrence of each fact.
+    firsts: Vec<(Fact, Instant)>,
     coverage: Coverage,
     /// The observations from the last event. Cleared by the next event.
     observations: Vec<Observation>,
@@ -208,6 +210,7 @@ impl World {
             seed,
             facts: vec![0; Fact::ALL.len()],
             excesses: Vec::new(),
+            firsts: Vec::new(),
             coverage: Coverage::default(),
             observations: Vec::new(),
             trace: Trace::default(),
@@ -380,6 +383,11 @@ impl World {
         Fact::ALL.iter().copied().zip(self.facts.iter().copied())
     }
 
+    /// Returns the time at which `fact` first occurred.
+    pub fn first(&self, fact: Fact) -> Option<Instant> {
+        self.firsts.iter().find(|first| first.0 == fact).map(|first| first.1)
+    }
+
     pub fn excesses(&self) -> &[Excess] {
         &self.excesses
     }
@@ -410,7 +418,7 @@ impl World {
         #[rustfmt::skip]
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
-            swapped, waiting_aims, troubled, facts, excesses, coverage, observations, trace, calm, timing,
+            swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
             scratch: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
@@ -419,12 +427,13 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 21] = [
+        let named: [(&str, &dyn Part); 22] = [
             ("network", network),
             ("timing", timing),
             ("history", history),
             ("facts", facts),
             ("excesses", excesses),
+            ("firsts", firsts),
             ("coverage", coverage),
             ("effects", effects),
             ("copies", copies),

@@ -276,7 +276,10 @@ fn with_manual_joins_a_changed_capacity_takes_effect_only_on_an_order() {
 /// Node 5 is dead, so no change can end. Meanwhile, the machine at the address of node 4 loses its disk three times.
 #[test]
 fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost_identity() {
-    let mut table = Table::new(5);
+    // Node 3 plays the previous version, in which only the first member proposes automatic changes.
+    let mut table = Table::with(5, |config| {
+        config.join = if config.node == Some(NodeId(3)) { Join::Manual } else { Join::Auto };
+    });
     let keys = table.fill(50, "v");
     let dead = table.crash(5);
     let start_empty = |table: &mut Table, at: u64, node: u64, config: Config| {

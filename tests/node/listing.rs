@@ -7,6 +7,7 @@ use kvsim::base::id::{ClientTag, NodeId, Slot};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::part::{Holds, Kind};
+use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::listing::Listed;
 use kvsim::node::request::{Command, Options, Outcome, Rejection, Request};
@@ -117,6 +118,25 @@ fn a_listing_queries_silent_replicas_but_waits_only_for_a_majority() {
     let before = table.now;
     assert_eq!(list(&mut table, 1, 10).0.len(), 1);
     assert_eq!(table.now, before);
+}
+
+/// Node 4 misses the whole change in which node 5 joins, so it asks nodes that no longer have some of the keys.
+#[test]
+fn a_node_that_has_missed_a_layout_change_lists_all_keys() {
+    let mut table = Table::new(3);
+    table.add(4);
+    table.advance(Duration::from_secs(20));
+    table.fill(50, "value");
+    let outdated = (table.nodes[&4].clone(), table.disks[&4].clone());
+    table.add(5);
+    while table.members(1) != Some(vec![1, 2, 3, 4, 5]) {
+        table.advance(Duration::from_millis(100));
+    }
+    table.nodes.insert(4, outdated.0);
+    table.disks.insert(4, outdated.1);
+    let (before, refused) = (table.now, table.count(Fact::OutdatedRefused));
+    assert_eq!(list(&mut table, 4, 100).0.len(), 50);
+    assert!(table.count(Fact::OutdatedRefused) > refused && table.now == before);
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub mod plan;
 pub mod scaling;
 pub mod seed;
 pub mod testimony;
+pub mod turn;
 pub mod witness;
 
 use alloc::boxed::Box;
@@ -36,6 +37,7 @@ use crate::node::cluster::notes::Notes;
 use crate::node::cluster::plan::{IsSilent, Order, Orders};
 use crate::node::cluster::scaling::Scaling;
 use crate::node::cluster::seed::Seed;
+use crate::node::cluster::turn::{Role, Turn};
 use crate::node::cluster::witness::Witness;
 use crate::node::config::Config;
 use crate::node::fact::Fact;
@@ -83,6 +85,7 @@ pub struct Cluster {
     /// The ID of the last layout that this node [ignored](Cluster::ignores).
     ignored: LayoutId,
     proposer: Proposer,
+    turn: Turn,
     orders: Orders,
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
@@ -97,6 +100,8 @@ pub struct Cluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Adopted {
     Nothing,
+    /// The disk is full or does not respond, so the node keeps its old layouts.
+    Unsaved,
     News,
     /// This node's cluster has yielded to another cluster, and the node has adopted that cluster's layouts.
     OtherCluster,
@@ -141,6 +146,7 @@ impl Cluster {
             is_returning: notes.history.is_some(),
             notes,
             proposer: Proposer::default(),
+            turn: Turn::default(),
             orders: Orders::default(),
             scaling: Scaling::default(),
             met: Vec::new(),
@@ -180,8 +186,13 @@ impl Cluster {
     pub fn remember(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         self.witness.round(store, disk);
         if self.placement.is_some() {
-            self.met.drain(..).for_each(|card| acquaintances::save(&card, store, disk));
+            self.remember_members(store, disk);
         }
+    }
+
+    /// Writes the descriptions of new or restarted members to the log.
+    pub fn remember_members(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.met.drain(..).for_each(|card| acquaintances::save(&card, store, disk));
     }
 
     /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
@@ -460,8 +471,8 @@ impl Cluster {
         }
         match notes.save(env.disk) {
             Ok(()) => {}
-            // The node keeps the old layouts and requests the new ones again when gossip next mentions them.
-            Err(DiskError::Full) => return Ok(Adopted::Nothing),
+            // The node requests the new layouts again when gossip next mentions them.
+            Err(DiskError::Full) => return Ok(Adopted::Unsaved),
             Err(error) => return Err(error),
         }
         let was_member = self.may_vote(identity);
@@ -592,7 +603,11 @@ impl Cluster {
         let mut orders =
             if is_automatic { self.scaling.due(me, placement, &self.view) } else { Orders::default() };
         orders.add(self.orders.clone());
-        match plan::next(me, placement, &orders, is_automatic, &self.view, is_silent) {
+        let next = |orders: &Orders, role| plan::next(me, placement, orders, role, &self.view, is_silent);
+        let is_due = || next(&Orders::default(), Role::Leads).is_some_and(|next| next.is_ok());
+        let role =
+            if is_automatic { self.turn.round(me, placement, &self.view, is_due) } else { Role::Manual };
+        match next(&orders, role) {
             Some(Ok(next)) => {
                 self.proposer.propose(identity.node, identity.generation, placement.layout(), next)
             }

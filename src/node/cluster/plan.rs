@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use crate::base::id::{Generation, NodeId};
 use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
+use crate::node::cluster::turn::Role;
 use crate::ring::history::History;
 use crate::ring::layout::{Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
@@ -148,7 +149,7 @@ pub fn next(
     me: NodeId,
     placement: &Placement,
     orders: &Orders,
-    is_automatic: bool,
+    role: Role,
     view: &ClusterView,
     is_silent: IsSilent,
 ) -> Option<Result<Layout, LayoutError>> {
@@ -166,13 +167,12 @@ pub fn next(
         orders.retain(|&node, order| !order.leaves() && is_ready(node) && takes_over(node, current, view));
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
-    // The first live member in the layout proposes automatic changes. A new change waits for any ongoing change to
-    // complete, unless an operator ordered it or it replaces a member that has lost its disk (the ongoing change may
-    // itself be waiting for that member).
-    let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
+    // A new change waits for any ongoing change to complete, unless an operator ordered it or it replaces a member that
+    // has lost its disk (the ongoing change may itself be waiting for that member).
+    let is_automatic = role != Role::Manual;
     let is_ordered = !orders.is_empty() || n != current.n || updates;
     let only_replaces = history.is_changing() && !is_ordered;
-    if !is_ordered && !is_first {
+    if !is_ordered && role != Role::Leads {
         return None;
     }
     let mut members = current.members().to_vec();

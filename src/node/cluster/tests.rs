@@ -181,7 +181,7 @@ fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
     meet(&mut cluster, &mut bench, 2, history.id());
     let plan = |cluster: &Cluster| {
         let placement = cluster.placement().expect("the node is a member");
-        plan::next(NodeId(1), placement, &Orders::default(), true, cluster.view(), &|_, _| false)
+        plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false)
     };
     let hear = |cluster: &mut Cluster, bench: &mut Bench, node: u64, at: u64| {
         let card = Card { address: card(at).address, ..card(node) };

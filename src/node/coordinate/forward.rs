@@ -1,6 +1,6 @@
 //! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write if a local disk
 //! problem prevents it from coordinating the write. It also forwards some writes to the key's first responsive replica:
-//! increments and changes to registers.
+//! increments and changes to registers. A node that cannot store a new layout forwards all requests, even reads.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
@@ -55,7 +55,10 @@ struct Forward {
 impl Forward {
     fn unknown(&self) -> Outcome {
         let (unmet, needed) = self.needed;
-        Outcome::Unknown { acks: 0, needed, unmet, write: None }
+        match self.request.command.is_write() {
+            true => Outcome::Unknown { acks: 0, needed, unmet, write: None },
+            false => Outcome::Rejected(Rejection::Timeout { knob: unmet, answers: 0, needed }),
+        }
     }
 
     /// Returns whether the recipient has waited in vain for a quorum that this node could have reached without it.
@@ -70,7 +73,7 @@ impl Forward {
             others.filter(|&&node| node == ctx.me() || ctx.responses.has_responded(node, self.started));
         // A client may have chosen a timeout that no coordinator can meet.
         let was_patient = ctx.now.mono.since(self.started) > ctx.responses.write_patience(0);
-        was_patient && reached.count() >= usize::from(self.needed.1)
+        self.request.command.is_write() && was_patient && reached.count() >= usize::from(self.needed.1)
     }
 
     fn send(&self, op: OpId, ctx: &mut Context) {
@@ -98,9 +101,12 @@ impl Forwards {
         to: Option<NodeId>,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let demands = write_demands(route, &route.replicas(), &consistency, ctx)?;
-        let needed = demands.first().map(|demand| (demand.knob, demand.need.count()));
-        let needed = needed.expect("W is always at least 1");
+        let needed = if request.command.is_write() {
+            let demands = write_demands(route, &route.replicas(), &consistency, ctx)?;
+            demands.first().map(|demand| (demand.knob, demand.need.count())).expect("W is always at least 1")
+        } else {
+            (Knob::R, 1)
+        };
         let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
         let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);

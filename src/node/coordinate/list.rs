@@ -118,6 +118,15 @@ impl Listings {
         answer(asker, outcome, ctx);
     }
 
+    /// Restarts all listings under a new layout. The nodes that were asked may have refused, or given up their slots.
+    pub fn relocate(&mut self, ctx: &mut Context) {
+        for (op, listing) in core::mem::take(&mut self.open) {
+            ctx.end_op(op, listing.deadline);
+            ctx.end_wait(op, listing.late);
+            self.begin(listing.tag, listing.range.from, listing.range.max, ctx);
+        }
+    }
+
     /// Abandons all listings on shutdown.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter();
@@ -181,7 +190,7 @@ fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<No
 }
 
 /// Splits `from..to` into runs of slots with the same replicas and returns the first slot of each run.
-fn runs(placement: &Placement, from: Slot, to: Slot) -> impl Iterator<Item = Slot> {
+pub fn runs(placement: &Placement, from: Slot, to: Slot) -> impl Iterator<Item = Slot> {
     let within = placement.runs().filter(move |run| run.end > from.0 && run.start < to.0);
     within.map(move |run| Slot(run.start).max(from))
 }

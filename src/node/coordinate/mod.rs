@@ -56,6 +56,8 @@ pub struct Coordinator {
     pub(in crate::node) forwards: Forwards,
     pub(in crate::node) listings: Listings,
     pub(in crate::node) registers: Registers,
+    /// Whether this node has failed to store a newer layout. The replicas may refuse its requests until it succeeds.
+    pub(in crate::node) is_outdated: bool,
 }
 
 impl Coordinator {
@@ -90,7 +92,16 @@ impl Coordinator {
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let slot = slot_of(&request.key);
         let route = &Route { placement, slot, zone };
-        if placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n) {
+        let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
+        let consistency = if is_register { of_registers(&consistency) } else { consistency };
+        if self.is_outdated
+            && hops < HOPS_MAX
+            && self.forwards.begin(asker, hops, route, request.clone(), consistency, None, ctx).is_ok()
+        {
+            ctx.fact(Fact::OutdatedForwarded);
+            return Ok(());
+        }
+        if is_register {
             return self.route_to_register(asker, hops, route, request, consistency, replica, ctx);
         }
         if matches!(request.command, Command::Alter(_)) {
@@ -145,9 +156,6 @@ impl Coordinator {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         let home = home(route, &request, ctx).filter(|_| hops == 0 && request.command.is_write());
-        let strict = Options::of(Word::Quorum);
-        let consistency =
-            Options { timeout: Some(consistency.timeout), ..strict }.resolve(&Consistency::default());
         match home {
             Some(_) => self.forwards.begin(asker, hops, route, request, consistency, home, ctx),
             None => self.registers.begin(asker, request, &consistency, replica, ctx),
@@ -198,7 +206,7 @@ impl Coordinator {
         if is_full { Err(Rejection::Overloaded) } else { Ok(()) }
     }
 
-    /// Handles a write that a peer has forwarded on behalf of a client. The same write may arrive more than once.
+    /// Handles a request that a peer has forwarded on behalf of a client. The same request may arrive more than once.
     pub fn on_forward(
         &mut self,
         (sender, op): (Sender, OpId),
@@ -208,6 +216,10 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        if !request.command.is_write() {
+            // Repeating a read is harmless, and its result may be too large to remember.
+            return self.begin(Asker::Peer { node: sender.node, op }, hops, zone, request, replica, ctx);
+        }
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
             // The sender has probably given up long ago, and the write could undo those that have followed it.
             Arrival::New if ctx.timers.suspension(ctx.now.mono) > request.options.timeout => {
@@ -263,6 +275,7 @@ impl Coordinator {
         self.writes.relocate(replica, ctx);
         self.reads.relocate(replica, ctx);
         self.registers.relocate(ctx);
+        self.listings.relocate(ctx);
     }
 
     /// Resends an operation's request to the nodes that are taking longer than usual to respond, or proceeds without
@@ -313,6 +326,11 @@ impl Coordinator {
         self.registers.invariants()?;
         self.writes.invariants()
     }
+}
+
+/// Returns the consistency of a register request, which takes only its timeout from the client.
+fn of_registers(asked: &Consistency) -> Consistency {
+    Options { timeout: Some(asked.timeout), ..Options::of(Word::Quorum) }.resolve(&Consistency::default())
 }
 
 /// Returns the key's *home*, unless it is this node. The home is the first replica that responds, so all nodes usually

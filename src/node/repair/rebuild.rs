@@ -73,7 +73,7 @@ struct RebuildTask {
     /// Whether this node has no pre-existing data and can therefore adopt the floor of its sources.
     is_fresh: bool,
     transfer: Transfer,
-    /// The replicas that were unusable when all slots were last checked. Together with the received data, this list
+    /// The replicas that were absent when all slots were last checked. Together with the received data, this list
     /// determines which slots are complete.
     checked: Option<Vec<NodeId>>,
     /// The log position that must be durable before the rebuild can complete; `None` until all data has arrived.
@@ -112,7 +112,8 @@ impl Rebuild {
             RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
         });
         job.transfer.throttle.adapt();
-        let absent: Vec<NodeId> = placement.partners(me).filter(|&node| !ctx.usable(node)).collect();
+        let absent: Vec<NodeId> =
+            placement.partners(me).filter(|&node| job.transfer.is_absent(node, ctx)).collect();
         if job.checked.as_ref() != Some(&absent) {
             // More slots may now be complete, because this node may have been waiting for a replica that has since
             // failed.
@@ -275,8 +276,9 @@ impl RebuildTask {
         let me = ctx.me();
         let has_sent = |node: NodeId| node == me || self.transfer.compared().has_sent_whole(node, slot);
         let is_lost = |node: NodeId| placement.layout().is_lost(node);
-        let is_dispensable =
-            |node: NodeId| is_lost(node) || (placement.keeps(node, slot) && !ctx.usable(node));
+        let is_dispensable = |node: NodeId| {
+            is_lost(node) || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
+        };
         let is_enough = |set: &[NodeId]| {
             let left = || set.iter().copied().filter(|&node| !is_lost(node));
             let is_intact =

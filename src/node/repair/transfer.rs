@@ -91,6 +91,8 @@ struct TransferSource {
     took: Duration,
     /// The earliest time for the next request. If no page has arrived by then, the request is a retry.
     due: Instant,
+    /// The time of the first request since the last page.
+    awaited: Option<Instant>,
 }
 
 pub fn everything() -> Part {
@@ -189,6 +191,13 @@ impl Transfer {
         asked.map(|part| part.from).chain(borders)
     }
 
+    /// Returns whether a source is down or has left its requests unanswered for `suspect_after`. A source that this
+    /// node cannot reach is never declared down if other members can reach it.
+    pub fn is_absent(&self, node: NodeId, ctx: &Context) -> bool {
+        let awaited = self.comparison.sources.get(&node).and_then(|source| source.awaited);
+        !ctx.usable(node) || awaited.is_some_and(|since| ctx.now.mono.since(since) > ctx.config.suspect_after)
+    }
+
     /// Stops waiting for a source.
     pub fn give_up(&mut self, node: NodeId) {
         self.comparison.refetch.give_up(node);
@@ -213,6 +222,7 @@ impl Transfer {
             let Some(part) = refetch.question(node).filter(|_| ctx.usable(node)) else { continue };
             let patience = source.took.saturating_mul(2).max(ctx.config.gossip_every.divided(2));
             (source.asked, source.due) = (now, now + patience.min(ctx.config.suspect_after));
+            source.awaited.get_or_insert(now);
             let wanted =
                 Wanted::new(source.slots.clone(), part.from.0, held, ctx.config.limits.transfer_roots);
             ctx.send(
@@ -241,7 +251,7 @@ impl Transfer {
         let bytes: usize = entries.iter().map(|(key, siblings)| key.len() + siblings.value_bytes()).sum();
         self.bytes += bytes as u64;
         self.advanced = now;
-        source.took = now.since(source.asked);
+        (source.took, source.awaited) = (now.since(source.asked), None);
         let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), ctx.config.limits.refetch_bytes);
         let is_light = size < full / 16;
         let backlog = backlog.saturating_mul(size.min(full) as u64).divided(full as u64);

@@ -58,6 +58,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
     checks.extend(judge.cost().check(world));
     checks.extend(expect::absent(&scenario.expect, world.facts(), world.excesses()));
+    checks.extend(expect::deadlines(&scenario.expect, |fact| world.first(fact)));
     checks.extend(expect::costs(&scenario.expect, judge.changes(), world.history()));
     checks.extend(scenario.expect.growth.map(|most| judge.footprint().check(most)));
     checks.extend(scenario.expect.clock_entries.map(|most| footprint::clocks(most, &probe)));

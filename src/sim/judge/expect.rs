@@ -2,8 +2,8 @@
 //!
 //! A scenario's expectations consist of *promises* and *demonstrations*. There are three kinds of promise: limits on
 //! availability, throughput, latency, staleness and the cost of layout changes; guarantees that must hold; and limits
-//! on how often a fact may occur. Demonstrations are facts that must occur and guarantees that must be broken. A broken
-//! promise yields a `safety` verdict, and a missing demonstration yields `vacuous`.
+//! on how often and how late a fact may occur. Demonstrations are facts that must occur and guarantees that must be
+//! broken. A broken promise yields a `safety` verdict, and a missing demonstration yields `vacuous`.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -12,7 +12,7 @@ use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::rng::Ppm;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::judge::changes::{Changes, Traffic};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -166,6 +166,21 @@ pub fn absent(
         limited.iter().map(|(fact, count, _)| format!("{} {count}", fact.name())).collect();
     let looked_at = format!("no more often than expected: {}", found.join(", "));
     (!limited.is_empty()).then(|| findings.conclude("never", looked_at))
+}
+
+/// Checks that facts occurred in time. `first` returns the time of a fact's first occurrence. Returns `None` if the
+/// scenario sets no deadlines.
+pub fn deadlines(expect: &Expect, first: impl Fn(Fact) -> Option<Instant>) -> Option<Check> {
+    let (mut findings, mut found) = (Findings::default(), Vec::new());
+    for &(fact, span) in &expect.by {
+        let (name, deadline) = (fact.name(), Instant::ZERO + span);
+        match first(fact).filter(|&at| at <= deadline) {
+            Some(at) => found.push(format!("{name} at {at}")),
+            None => findings
+                .add(|| Finding::new("missed", format!("{name} did not occur by {deadline}")).at(deadline)),
+        }
+    }
+    (!expect.by.is_empty()).then(|| findings.conclude("deadline", found.join(", ")))
 }
 
 /// Checks that the history violates the guarantees that the scenario expects to be broken.

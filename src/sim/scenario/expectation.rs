@@ -19,6 +19,8 @@ pub struct Expect {
     pub at_most: Vec<(Fact, u64)>,
     /// Facts that must occur a minimum number of times, with their minimums.
     pub at_least: Vec<(Fact, u64)>,
+    /// Facts that must occur in time, each with its deadline, measured from the start of the run.
+    pub by: Vec<(Fact, Duration)>,
     /// The number of layouts that some node must have in force at the same time.
     pub layouts: usize,
     /// The kinds of faults that must strike only while a layout change is in progress.

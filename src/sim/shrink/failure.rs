@@ -31,7 +31,7 @@ impl Failure {
         let of_clients = ["availability", "throughput", "latency", "staleness", "slowdown"];
         of_clients
             .iter()
-            .chain(&["never", "overhead", "growth", "clocks", "cost"])
+            .chain(&["never", "deadline", "overhead", "growth", "clocks", "cost"])
             .any(|name| *name == self.check)
     }
 

@@ -29,13 +29,14 @@ use crate::sim::world::timing::Timing;
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 13] = [
+const LIMITS: [&str; 14] = [
     "failures",
     "throughput",
     "latency",
     "staleness",
     "never",
     "at_most",
+    "by",
     "overhead",
     "slowdown",
     "growth",

@@ -100,6 +100,8 @@ pub struct SimDisk {
     capacity: Option<u64>,
     failing_read: Option<FailingRead>,
     faulty: Faulty,
+    /// Whether syncs are stalled. A node that asks does not start a blocking sync.
+    pub hangs: bool,
 }
 
 /// An unreadable position in a file.
@@ -462,6 +464,10 @@ impl Disk for SimDisk {
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
         self.alive()?;
         Ok(self.names.keys().copied().collect())
+    }
+
+    fn responds(&mut self) -> bool {
+        !self.hangs
     }
 
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError> {

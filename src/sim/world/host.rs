@@ -295,12 +295,14 @@ impl Host {
         let Some(node) = &mut self.node else { return };
         self.impairments.met().extend(self.clock.faults());
         let (fill, free) = (self.disk.fill(), self.disk.free());
+        self.disk.hangs = self.impairments.stalls_now();
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
         (env.usage.worked, env.usage.fill, env.usage.free) = (self.worked, fill, free);
         self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
         env.is_followed = self.batched > 0;
         self.sender = Some(node.step(input, &mut env));
+        self.disk.hangs = false;
         self.charge(now);
     }
 

@@ -179,6 +179,9 @@ impl World {
             if self.scenario.expect.limit(fact) == Some(self.facts[fact as usize]) {
                 self.excesses.push(Excess { fact, host: node, at: self.now });
             }
+            if self.facts[fact as usize] == 0 {
+                self.firsts.push((fact, self.now));
+            }
             self.facts[fact as usize] += 1;
             self.coverage.note(fact, &self.faults, &self.effects, self.now);
             self.trace.word(fact as u64);
