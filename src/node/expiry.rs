@@ -187,9 +187,10 @@ fn examine(
     });
     // If the data is damaged, treat the key as expired so that its index entry is kept.
     let (ends, bytes) = held.unwrap_or((Some(until), 0));
-    let ended = ends.filter(|&ends| ends <= due && ctx.is_replica(key));
+    // A node that is not a replica keeps the entry too, because it may gain the slot before it removes the data.
+    let ended = ends.filter(|&ends| ends <= due);
     let is_removed = ended.is_none()
-        && ends.is_none_or(|ends| ends <= due || store.index_expiry(key, ends, ctx.disk).is_ok())
+        && ends.is_none_or(|ends| store.index_expiry(key, ends, ctx.disk).is_ok())
         && store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_ok();
     if !is_removed {
         store.expires_from = store.expires_from.min(until);

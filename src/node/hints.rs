@@ -407,7 +407,8 @@ impl Hints {
 
 /// Returns the recipient of the hint for `target` and `key`, or `None` if no eligible node is currently usable. If
 /// `target` is a replica of the key under the newest layout, only `target` itself is eligible. If `target` is no longer
-/// a replica, any replica under the newest layout will do, because replicas repair each other.
+/// a replica, its successor is. Without a successor, any replica under the newest layout will do, because replicas
+/// repair each other.
 ///
 /// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
 /// slot's data to the new replicas. The hinted write would then be lost when the replica removed the slot's data at the
@@ -423,8 +424,15 @@ fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Op
     let kept = replicas.filter(|&node| placement.keeps(node, slot));
     // If several changes overlap, a node may gain the slot in one and lose it in the next.
     let successor = rank.and_then(|rank| kept.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
-    let preferred = successor.into_iter().chain(Some(me).filter(|&me| placement.keeps(me, slot)));
-    preferred.chain(kept).find(|&node| ctx.usable(node))
+    match successor {
+        // Any other replica may have the write already, so handing the hint to it would leave one copy fewer.
+        Some(successor) => Some(successor).filter(|&node| ctx.usable(node)),
+        None => Some(me)
+            .filter(|&me| placement.keeps(me, slot))
+            .into_iter()
+            .chain(kept)
+            .find(|&node| ctx.usable(node)),
+    }
 }
 
 /// Reads a hint, or returns `None` if it is damaged. A damaged hint stays on disk; other nodes usually hold the same
@@ -621,6 +629,22 @@ mod tests {
         bench.act(|replica, ctx| hints.round(replica, ctx));
         let to: BTreeSet<NodeId> = bench.sent().into_iter().map(|(to, _)| to).collect();
         assert!(to.len() == 2 && to.iter().all(|&node| bench.placement.gains(node, slot_of(&key))), "{to:?}");
+    }
+
+    #[test]
+    fn a_hint_waits_for_the_successor_of_its_target() {
+        let mut bench = Bench::new(4);
+        let first = bench.placement.layout().clone();
+        let (stranger, target) = (NodeId(9), first.members()[3].node);
+        let mut members = first.members().to_vec();
+        members[3].node = stranger;
+        let next = first.next(3, members, Vec::new()).expect("a valid layout");
+        let history = History::from(first).followed_by(next).expect("two layouts");
+        bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
+        let placement = bench.placement.clone();
+        let mut keys = (0..100).map(|number| Bytes::from(alloc::format!("k{number}").as_str()));
+        let key = keys.find(|key| placement.gains(stranger, slot_of(key))).expect("one of 100");
+        assert_eq!(bench.act(|_, ctx| heir(target, &key, &placement, ctx)), None, "the successor is unknown");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 
 use crate::base::id::NodeId;
+use crate::base::time::Instant;
 use crate::disk::DiskError;
 use crate::member::gossip::Standing;
 use crate::node::cluster::decide::Messages;
@@ -55,8 +56,10 @@ pub fn adopt(
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
         Adopted::Unsaved => {
-            at.coordinator.is_outdated |=
-                before.is_some_and(|before| history.id().is_newer_than(before.id()));
+            if before.is_some_and(|before| history.id().is_newer_than(before.id())) {
+                // The node tries again in every gossip round, as long as another node has the layout.
+                at.coordinator.outdated_until = env.now.mono + shared.config.suspect_after;
+            }
             return Ok(());
         }
         // This node may have belonged to the other cluster and then lost its disk, so it starts a new incarnation.
@@ -68,7 +71,7 @@ pub fn adopt(
         }
         Adopted::News => {}
     }
-    at.coordinator.is_outdated = false;
+    at.coordinator.outdated_until = Instant::ZERO;
     if let Some(before) = before {
         at.relocate(&before, &mut shared.context(cluster.view(), cluster.placement(), env));
     }

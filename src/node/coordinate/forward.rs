@@ -63,8 +63,10 @@ impl Forward {
 
     /// Returns whether the recipient has waited in vain for a quorum that this node could have reached without it.
     fn shows_cut_off(&self, outcome: &Outcome, ctx: &Context) -> bool {
-        let (Outcome::Unknown { .. } | Outcome::Rejected(Rejection::Timeout { .. })) = outcome else {
-            return false;
+        let lacks_answers = match *outcome {
+            Outcome::Unknown { unmet: Knob::W, acks, needed, .. } => acks < needed,
+            Outcome::Rejected(Rejection::Timeout { answers, needed, .. }) => answers < needed,
+            _ => false,
         };
         let replicas =
             ctx.placement.map_or(&[][..], |placement| placement.replicas(slot_of(&self.request.key)));
@@ -73,7 +75,10 @@ impl Forward {
             others.filter(|&&node| node == ctx.me() || ctx.responses.has_responded(node, self.started));
         // A client may have chosen a timeout that no coordinator can meet.
         let was_patient = ctx.now.mono.since(self.started) > ctx.responses.write_patience(0);
-        self.request.command.is_write() && was_patient && reached.count() >= usize::from(self.needed.1)
+        self.request.command.is_write()
+            && lacks_answers
+            && was_patient
+            && reached.count() >= usize::from(self.needed.1)
     }
 
     fn send(&self, op: OpId, ctx: &mut Context) {

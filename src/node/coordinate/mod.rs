@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::invariant::Broken;
 use crate::base::limits::{EDITS_MAX, KEY_MAX, PerReplica, siblings_bytes_max};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::{Edit, edits_are_valid};
 use crate::node::arrivals::Arrival;
@@ -56,8 +56,9 @@ pub struct Coordinator {
     pub(in crate::node) forwards: Forwards,
     pub(in crate::node) listings: Listings,
     pub(in crate::node) registers: Registers,
-    /// Whether this node has failed to store a newer layout. The replicas may refuse its requests until it succeeds.
-    pub(in crate::node) is_outdated: bool,
+    /// The time until which this node forwards all requests, because it has just failed to store a newer layout and
+    /// the replicas may refuse its requests.
+    pub(in crate::node) outdated_until: Instant,
 }
 
 impl Coordinator {
@@ -94,7 +95,17 @@ impl Coordinator {
         let route = &Route { placement, slot, zone };
         let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
         let consistency = if is_register { of_registers(&consistency) } else { consistency };
-        if self.is_outdated
+        let is_for_home = hops == 0
+            && if is_register {
+                request.command.is_write()
+            } else {
+                is_for_home(&request, route, &consistency)
+            };
+        let home = is_for_home.then(|| home(route, &request, ctx)).flatten();
+        if home.is_some() {
+            return self.forwards.begin(asker, hops, route, request, consistency, home, ctx);
+        }
+        if ctx.now.mono < self.outdated_until
             && hops < HOPS_MAX
             && self.forwards.begin(asker, hops, route, request.clone(), consistency, None, ctx).is_ok()
         {
@@ -102,19 +113,13 @@ impl Coordinator {
             return Ok(());
         }
         if is_register {
-            return self.route_to_register(asker, hops, route, request, consistency, replica, ctx);
+            return self.registers.begin(asker, request, &consistency, replica, ctx);
         }
         if matches!(request.command, Command::Alter(_)) {
             return Err(Rejection::NotRegister);
         }
         if !request.command.is_write() {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
-        }
-        if hops == 0
-            && is_for_home(&request, route, &consistency)
-            && let Some(home) = home(route, &request, ctx)
-        {
-            return self.forwards.begin(asker, hops, route, request, consistency, Some(home), ctx);
         }
         if placement.owns(ctx.me(), slot) {
             let begun = match replica.is_backlogged(ctx.me(), ctx) {
@@ -140,26 +145,6 @@ impl Coordinator {
             return Err(Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 });
         }
         self.forwards.begin(asker, hops, route, request, consistency, None, ctx)
-    }
-
-    /// Handles a register request. A write is forwarded to the register's home unless another node has already
-    /// forwarded it.
-    #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
-    fn route_to_register(
-        &mut self,
-        asker: Asker,
-        hops: u8,
-        route: &Route,
-        request: Request,
-        consistency: Consistency,
-        replica: &mut Replica,
-        ctx: &mut Context,
-    ) -> Result<(), Rejection> {
-        let home = home(route, &request, ctx).filter(|_| hops == 0 && request.command.is_write());
-        match home {
-            Some(_) => self.forwards.begin(asker, hops, route, request, consistency, home, ctx),
-            None => self.registers.begin(asker, request, &consistency, replica, ctx),
-        }
     }
 
     /// If the coordinator is at capacity, makes room by evicting an operation whose client already has its reply.

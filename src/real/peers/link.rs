@@ -215,6 +215,7 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     // The start of the previous attempt, if frames were queued during that attempt.
     let mut queued_since = None;
+    let mut check = names::CHECKS.0;
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
@@ -231,8 +232,11 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
                 tokio::select! {
                     Err(error) = carry(stream, keys, frames, &queue) => {
                         info!("lost the connection to {address}: {error}; check that node's log for the cause");
+                        check = names::CHECKS.0;
                     }
-                    () = name.leaves(connected) => info!("{address} no longer resolves to {connected}; reconnecting"),
+                    () = name.leaves(connected, &mut check) => {
+                        info!("{address} no longer resolves to {connected}; reconnecting");
+                    }
                 }
             }
             Err(error) => {

@@ -16,7 +16,7 @@ use crate::real::host::socket::{self, Stream};
 /// The timeout for a lookup. The system's resolver needs five seconds to skip each name server that is down.
 const LOOKUP: Duration = Duration::from_secs(30);
 /// The first and the longest pause between checks of a connection. A stale record soon expires, so the pause doubles.
-const CHECKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+pub const CHECKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 /// A blocking function that resolves `host:port`.
 pub type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
@@ -54,18 +54,18 @@ impl Name {
         Err(failure)
     }
 
-    /// Completes once the name no longer resolves to `connected`. A failed lookup proves nothing.
-    pub async fn leaves(&self, connected: SocketAddr) {
+    /// Completes once the name no longer resolves to `connected`. A failed lookup proves nothing. `pause` is the time
+    /// until the next check. It outlasts the connection, because some names resolve differently every time.
+    pub async fn leaves(&self, connected: SocketAddr, pause: &mut Duration) {
         if self.text.parse::<SocketAddr>().is_ok() {
             return future::pending().await;
         }
-        let mut pause = CHECKS.0;
         loop {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(*pause).await;
+            *pause = (*pause * 2).min(CHECKS.1);
             if self.resolve().await.is_ok_and(|addresses| !addresses.contains(&connected)) {
                 return;
             }
-            pause = (pause * 2).min(CHECKS.1);
         }
     }
 }

@@ -343,7 +343,8 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
     // Only the request's own dots are added to the context, because after a sweep, the clock no longer shows whether
     // earlier writes by the same actor are still siblings.
     match &request.command {
-        Command::Edit { edits } => seen = Clock::of_run(dot, edits.len()),
+        // An increment may be remembered by its own dot, which need not be the request's last one.
+        Command::Edit { edits } if !edits.iter().any(Edit::counts) => seen = Clock::of_run(dot, edits.len()),
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
