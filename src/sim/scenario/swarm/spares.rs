@@ -27,7 +27,11 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: boo
         draft.set("cluster", key, |draws| Some(span(log_span(draws, longest.divided(20), longest))));
     }
     if !has_clients {
-        let wave = clients::wave(draft, duration, size);
+        let mut wave = clients::wave(draft, duration, size);
+        // The guarantees of sessions are checked for all clients, but promised only to those that use a session.
+        if draft.get("expect", "holds").is_some() {
+            wave.insert("sessions".into(), true.into());
+        }
         if let Some(groups) = draft.made.get_mut("clients").and_then(Value::as_array_mut) {
             groups.push(wave.into());
         }
