@@ -129,7 +129,9 @@ fn a_node_that_has_missed_a_layout_change_lists_all_keys() {
     table.fill(50, "value");
     let outdated = (table.nodes[&4].clone(), table.disks[&4].clone());
     table.add(5);
+    let deadline = table.now + Duration::from_secs(60);
     while table.members(1) != Some(vec![1, 2, 3, 4, 5]) {
+        assert!(table.now < deadline, "node 5 has not joined");
         table.advance(Duration::from_millis(100));
     }
     table.nodes.insert(4, outdated.0);

@@ -318,13 +318,19 @@ fn a_sweep_that_waits_for_a_day_is_overdue_until_it_completes() {
     assert_eq!(skip(&mut table, 0), (0, 0, 2));
 }
 
-#[test]
-fn a_cluster_that_has_filled_its_disks_recovers_once_clients_delete_keys() {
+/// Returns three nodes that write small files and watch their free space.
+fn table_for_small_disks() -> Table {
     let mut table = Table::with(3, |config| {
         (config.storage.memtable_bytes, config.storage.table_bytes) = (20_000, 10_000);
         config.storage.reserve_bytes = 60_000;
     });
     table.measures_space = true;
+    table
+}
+
+#[test]
+fn a_cluster_that_has_filled_its_disks_recovers_once_clients_delete_keys() {
+    let mut table = table_for_small_disks();
     table.disks.values_mut().for_each(|disk| disk.set_capacity(Some(900_000)));
     let write = |table: &mut Table, number: usize| {
         matches!(table.put(1, &format!("k{number}"), &noise(2_000, number)), Some(Outcome::Written { .. }))
@@ -345,11 +351,7 @@ fn a_cluster_that_has_filled_its_disks_recovers_once_clients_delete_keys() {
 
 #[test]
 fn a_replica_that_is_short_of_space_refuses_values_from_coordinators_that_have_room() {
-    let mut table = Table::with(3, |config| {
-        (config.storage.memtable_bytes, config.storage.table_bytes) = (20_000, 10_000);
-        config.storage.reserve_bytes = 60_000;
-    });
-    table.measures_space = true;
+    let mut table = table_for_small_disks();
     table.disks.get_mut(&3).expect("three nodes").set_capacity(Some(400_000));
     for number in 0..300 {
         let outcome = table.put(1, &format!("k{number}"), &noise(2_000, number));

@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(bytes, frame());
     }
 
-    /// Each lookup takes longer than a connection attempt may, and the name's first address never answers.
+    /// Each lookup takes longer than a connection attempt may, and the name's first address refuses connections.
     #[tokio::test]
     async fn a_link_leaves_a_healthy_connection_when_its_name_moves() {
         static RECORD: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());

@@ -81,26 +81,26 @@ fn numbers(nodes: &[NodeId]) -> Value {
 
 /// Each node's copy of a key, and all operations on the key so far. A write lists the nodes whose copy covers it.
 pub fn key(world: &World, key: &Bytes) -> Value {
-    let on = |host: &Host| {
+    let reads: Vec<_> = world.hosts().iter().map(|host| (host, read(host, key))).collect();
+    let on = |(host, read): &(&Host, Option<Result<Siblings, Rejection>>)| {
         let now = host.clock.read(world.now()).wall;
-        let exists = read(host, key).and_then(Result::ok).map(|held| held.exists(now));
-        json!({ "node": host.id().0, "copy": copy(read(host, key)), "exists": exists, "hints": hints(host, key) })
+        let exists = read.iter().flatten().next().map(|held| held.exists(now));
+        json!({ "node": host.id().0, "copy": copy(read.clone()), "exists": exists, "hints": hints(host, key) })
     };
-    let copies: Vec<_> =
-        world.hosts().iter().filter_map(|host| Some((host.id().0, read(host, key)?.ok()?))).collect();
+    let copies = reads.iter().filter_map(|(host, read)| Some((host.id().0, read.as_ref()?.as_ref().ok()?)));
     let concerned = world.history().iter().enumerate().filter(|(_, one)| one.key == *key);
     let operations = concerned.map(|(index, one)| {
         let mut object = operation(world, index);
         if let Some(dot) = one.dot() {
-            let covering = copies.iter().filter(|(_, held)| held.clock().covers(dot));
-            object["covered_by"] = covering.map(|(node, _)| *node).collect();
+            let covering = copies.clone().filter(|(_, held)| held.clock().covers(dot));
+            object["covered_by"] = covering.map(|(node, _)| node).collect();
         }
         object
     });
     json!({
         "key": text(key),
         "replicas": numbers(&show::replicas(world, key)),
-        "nodes": world.hosts().iter().map(on).collect::<Value>(),
+        "nodes": reads.iter().map(on).collect::<Value>(),
         "operations": operations.collect::<Value>(),
     })
 }
