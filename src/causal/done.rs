@@ -147,6 +147,10 @@ impl Done {
         next
     }
 
+    pub(super) fn retain(&mut self, keeps: impl Fn(Dot) -> bool) {
+        self.0.retain(|entry| keeps(entry.dot));
+    }
+
     pub fn merge(&mut self, other: &Done) {
         other.0.iter().for_each(|&entry| self.add(entry));
     }

@@ -15,6 +15,7 @@ use crate::base::bytes::Bytes;
 use crate::base::checksum::checksum;
 use crate::base::codec::{self, Decode, Encode};
 use crate::base::few::Few;
+use crate::base::id::NodeId;
 use crate::base::limits::{SIBLINGS_MERGED_BYTES_MAX, SIBLINGS_MERGED_MAX};
 use crate::base::time::WallTime;
 use crate::causal::ballot::{Accepted, RegisterBallot};
@@ -205,6 +206,18 @@ impl<V: Value> SiblingsOf<V> {
     pub fn has_actor(&self, actor: Actor) -> bool {
         let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
         dots.any(|dot| dot.actor == actor)
+    }
+
+    /// Returns whether `node` may have numbered a version or a part of the key in a series below `series`. The dot of a
+    /// register does not name its proposer.
+    pub fn has_write_before(&self, node: NodeId, series: u32) -> bool {
+        let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
+        dots.any(|dot| (dot.actor.node == node || self.accepted.is_some()) && dot.series() < series)
+    }
+
+    /// Forgets the requests that `node` coordinated in series below `series`.
+    pub fn forget_requests(&mut self, node: NodeId, series: u32) {
+        self.done.retain(|dot| dot.actor.node != node || dot.series() >= series);
     }
 
     /// Returns whether merging `other` would be a no-op.

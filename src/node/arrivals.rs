@@ -22,7 +22,12 @@ const GENERATIONS_MAX: usize = 3;
 
 /// The writes most recently forwarded by each peer.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Arrivals(BTreeMap<NodeId, BTreeMap<Generation, Received>>);
+pub struct Arrivals {
+    peers: BTreeMap<NodeId, BTreeMap<Generation, Received>>,
+    /// The generation that this process had before it last raised its generation. The record covers that generation
+    /// too, and peers keep addressing it until they learn of the new one.
+    pub previous: Option<Generation>,
+}
 
 /// The writes forwarded by one generation of a peer. Peers number their operations in ascending order.
 #[derive(Clone, Debug, Default, Hash)]
@@ -45,7 +50,7 @@ pub enum Arrival {
 impl Arrivals {
     /// Records a forwarded write and returns what was already known about it. Retains up to `max` writes per sender.
     pub fn insert(&mut self, Sender { node, generation, .. }: Sender, op: OpId, max: usize) -> Arrival {
-        let generations = self.0.entry(node).or_default();
+        let generations = self.peers.entry(node).or_default();
         generations.entry(generation).or_default();
         // An evicted generation is lower than all that remain, so it is evicted again whenever it reappears.
         keep_last(generations, GENERATIONS_MAX);
@@ -65,7 +70,7 @@ impl Arrivals {
 
     /// Evicts the writes of every peer for which `is_gone` returns true. Their duplicates are still ignored.
     pub fn evict(&mut self, is_gone: impl Fn(NodeId) -> bool) {
-        let gone = self.0.iter_mut().filter(|(node, _)| is_gone(**node));
+        let gone = self.peers.iter_mut().filter(|(node, _)| is_gone(**node));
         for received in gone.flat_map(|(_, generations)| generations.values_mut()) {
             received.forgotten = keep_last(&mut received.latest, 0).or(received.forgotten);
         }
@@ -73,7 +78,7 @@ impl Arrivals {
 
     /// Returns whether the outcome of any forwarded write is still unknown.
     pub fn has_open(&self) -> bool {
-        self.0
+        self.peers
             .values()
             .flat_map(BTreeMap::values)
             .any(|received| received.latest.values().any(Option::is_none))
@@ -81,7 +86,7 @@ impl Arrivals {
 
     /// Records the outcome of a forwarded write.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
-        let mut generations = self.0.get_mut(&node).into_iter().flat_map(BTreeMap::values_mut).rev();
+        let mut generations = self.peers.get_mut(&node).into_iter().flat_map(BTreeMap::values_mut).rev();
         if let Some(slot) = generations.find_map(|received| received.latest.get_mut(&op)) {
             *slot = Some(match outcome {
                 Outcome::Swapped { old, .. } if old.len() > VALUE_REMEMBERED_MAX => {

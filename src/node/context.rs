@@ -140,6 +140,14 @@ impl Context<'_> {
         node != self.me() && self.responses.is_in_doubt(node, self.view.generation(node))
     }
 
+    /// Returns whether `node` is unlikely to respond in time. The configured timeout applies rather than a request's
+    /// own, so that all requests agree on a key's home.
+    pub fn is_overdue(&self, node: NodeId) -> bool {
+        let timeout = self.config.consistency.timeout;
+        node != self.me()
+            && self.responses.is_overdue(node, self.view.generation(node), timeout, self.now.mono)
+    }
+
     /// Records that `node` failed to respond in time to a request sent at `asked`.
     pub fn note_absent(&mut self, node: NodeId, asked: Instant) -> Absence {
         let retry = self.retry_silent();

@@ -51,6 +51,8 @@ facts! {
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
     /// discard the data.
     SweptReturned = "swept_returned",
+    /// A node refused a write from a former member, because a sweep had proceeded without that member.
+    LeftOutRefused = "left_out_refused",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",
     /// A cluster yielded to another cluster with the same name, and this node dropped a key or hint that the two could
@@ -204,8 +206,12 @@ facts! {
     SilentAvoided = "silent_avoided",
     /// A node avoided forwarding a write to the nearest replica, which was responding much more slowly than usual.
     LaggingAvoided = "lagging_avoided",
-    /// A replica could not reach a quorum for a forwarded write, although the sender could reach the other replicas.
+    /// A replica handed a forwarded write back to its sender, because too many other replicas were overdue.
     CoordinatorCutOff = "coordinator_cut_off",
+    /// A node routed a write again, because its coordinator had handed it back or was no longer a replica.
+    ForwardedElsewhere = "forwarded_elsewhere",
+    /// A node that had just resumed rejected a request with an ID, because the request may have waited too long.
+    StaleRequest = "stale_request",
     /// A node that could not store a new layout forwarded a request to another node.
     OutdatedForwarded = "outdated_forwarded",
     /// A disk problem prevented a replica from coordinating a write, so it forwarded the write to another replica.

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::Broken;
+use crate::base::limits::PerReplica;
 use crate::base::time::{Instant, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
@@ -42,8 +43,8 @@ struct Handoff {
     deadline: Instant,
     /// The replica for which the hint is kept.
     target: NodeId,
-    /// The node to which the hint was sent. This is the target, unless the key has moved to other replicas.
-    to: NodeId,
+    /// The recipients that have not acknowledged the hint yet: the target, unless the key has moved to other replicas.
+    to: PerReplica<NodeId>,
     key: Bytes,
     /// The version of the hint that was sent.
     version: u64,
@@ -277,7 +278,7 @@ impl Hints {
         while skips > 0
             && let Some((key, version)) = self.index.next_for(target)
         {
-            let Some(to) = heir(target, &key, placement, ctx) else {
+            let Some(to) = heirs(target, &key, placement, ctx) else {
                 self.index.failed(target, &key, version);
                 skips -= 1;
                 ctx.out.facts.extend((skips == 0 && kept > skips_max).then_some(Fact::HintsSkipped));
@@ -293,18 +294,20 @@ impl Hints {
                 ctx.fact(Fact::HintDropped);
                 continue;
             }
-            if to != target {
+            if to[..] != [target] {
                 ctx.fact(Fact::HintRerouted);
             }
             let deadline = ctx.now.mono + ctx.config.consistency.timeout;
             let op = ctx.begin_op(deadline);
-            self.handoffs.insert(op, Handoff { deadline, target, to, key: key.clone(), version });
             let is_withheld = replica.withholds(&key, &siblings);
-            let store = Message::Store { op, key, siblings, early: false };
-            match is_withheld {
-                true => replica.reply_when_durable(replica.store.appended(), to, store),
-                false => ctx.send(to, store),
+            for &node in &to {
+                let store = Message::Store { op, key: key.clone(), siblings: siblings.clone(), early: false };
+                match is_withheld {
+                    true => replica.reply_when_durable(replica.store.appended(), node, store),
+                    false => ctx.send(node, store),
+                }
             }
+            self.handoffs.insert(op, Handoff { deadline, target, to, key, version });
         }
     }
 
@@ -314,7 +317,7 @@ impl Hints {
     }
 
     /// Handles a reply to a hand-off. `ack` is `None` if the replica rejected the hint. The hint is not deleted until
-    /// the write is on the replica's disk.
+    /// the write is on every recipient's disk.
     pub fn on_stored(
         &mut self,
         op: OpId,
@@ -323,7 +326,14 @@ impl Hints {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        if ack == Some(Ack::InMemory) || self.handoffs.get(&op).is_none_or(|handoff| handoff.to != from) {
+        let Some(handoff) = self.handoffs.get_mut(&op).filter(|handoff| handoff.to.contains(&from)) else {
+            return;
+        };
+        if ack == Some(Ack::InMemory) {
+            return;
+        }
+        handoff.to.retain(|node| *node != from);
+        if ack.is_some() && !handoff.to.is_empty() {
             return;
         }
         let Some(Handoff { deadline, target, key, version, .. }) = self.handoffs.remove(&op) else { return };
@@ -405,34 +415,31 @@ impl Hints {
     }
 }
 
-/// Returns the recipient of the hint for `target` and `key`, or `None` if no eligible node is currently usable. If
-/// `target` is a replica of the key under the newest layout, only `target` itself is eligible. If `target` is no longer
-/// a replica, its successor is. Without a successor, any replica under the newest layout will do, because replicas
-/// repair each other.
+/// Returns the recipients of the hint for `target` and `key`, or `None` if the hint has to wait. If `target` is a
+/// replica of the key under the newest layout, it is the only recipient. If `target` is no longer a replica, its
+/// successor is. Without a successor, this node applies the hint itself if it is a replica. Any other replica may have
+/// the write already, so handing the hint to just one of them could leave one copy fewer. The hint therefore goes to
+/// all usable replicas, which must form a majority.
 ///
 /// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
 /// slot's data to the new replicas. The hinted write would then be lost when the replica removed the slot's data at the
 /// end of the layout change.
-fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Option<NodeId> {
+fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Option<PerReplica<NodeId>> {
     let slot = slot_of(key);
     if placement.keeps(target, slot) {
-        return Some(target).filter(|&target| ctx.usable(target));
+        return ctx.usable(target).then(|| [target].into_iter().collect());
     }
     // Each node that loses the slot has its own successor, so the hints for two such nodes go to different successors.
-    let (replicas, me) = (placement.replicas(slot).iter().copied(), ctx.me());
+    let replicas = placement.replicas(slot).iter().copied();
     let rank = replicas.clone().filter(|&node| !placement.keeps(node, slot)).position(|node| node == target);
     let kept = replicas.filter(|&node| placement.keeps(node, slot));
     // If several changes overlap, a node may gain the slot in one and lose it in the next.
     let successor = rank.and_then(|rank| kept.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
-    match successor {
-        // Any other replica may have the write already, so handing the hint to it would leave one copy fewer.
-        Some(successor) => Some(successor).filter(|&node| ctx.usable(node)),
-        None => Some(me)
-            .filter(|&me| placement.keeps(me, slot))
-            .into_iter()
-            .chain(kept)
-            .find(|&node| ctx.usable(node)),
-    }
+    let successor = successor.or(Some(ctx.me()).filter(|&me| placement.keeps(me, slot)));
+    let eligible: PerReplica<NodeId> =
+        successor.map_or_else(|| kept.collect(), |node| [node].into_iter().collect());
+    let usable: PerReplica<NodeId> = eligible.iter().copied().filter(|&node| ctx.usable(node)).collect();
+    (2 * usable.len() > eligible.len()).then_some(usable)
 }
 
 /// Reads a hint, or returns `None` if it is damaged. A damaged hint stays on disk; other nodes usually hold the same
@@ -644,7 +651,11 @@ mod tests {
         let placement = bench.placement.clone();
         let mut keys = (0..100).map(|number| Bytes::from(alloc::format!("k{number}").as_str()));
         let key = keys.find(|key| placement.gains(stranger, slot_of(key))).expect("one of 100");
-        assert_eq!(bench.act(|_, ctx| heir(target, &key, &placement, ctx)), None, "the successor is unknown");
+        assert_eq!(
+            bench.act(|_, ctx| heirs(target, &key, &placement, ctx)),
+            None,
+            "the successor is unknown"
+        );
     }
 
     #[test]
@@ -661,8 +672,8 @@ mod tests {
         bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
         let (key, placement) = (bench.key(false), bench.placement.clone());
         for &target in placement.replicas(slot_of(&key)) {
-            let to = bench.act(|_, ctx| heir(target, &key, &placement, ctx)).expect("all nodes are up");
-            assert!(placement.keeps(to, slot_of(&key)), "the hint for {target} goes to {to}");
+            let to = bench.act(|_, ctx| heirs(target, &key, &placement, ctx)).expect("all nodes are up");
+            assert!(to.iter().all(|&to| placement.keeps(to, slot_of(&key))), "{target}: {to:?}");
         }
     }
 }

@@ -109,6 +109,7 @@ pub fn begin_after_loss(
     env: &mut Env,
 ) -> Result<(), DiskError> {
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
+    shared.arrivals.previous = Some(shared.identity.generation);
     identity::raise(&mut shared.identity, known, life, series, env.disk)?;
     at.replica.numbering.renew(&shared.identity);
     // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations

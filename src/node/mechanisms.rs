@@ -9,7 +9,8 @@ use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
-use crate::node::coordinate::{Coordinator, HOPS_MAX, list};
+use crate::node::coordinate::forward::{HOPS_MAX, Way};
+use crate::node::coordinate::{Coordinator, list};
 use crate::node::dissolve;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
@@ -18,6 +19,7 @@ use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::Message;
 use crate::node::repair::Repair;
+use crate::node::repair::left_out;
 use crate::node::repair::recount::Recount;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
@@ -45,7 +47,6 @@ pub struct Mechanisms {
 impl Mechanisms {
     /// Handles a message from a peer or from this node itself.
     pub fn on_message(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
-        let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
         let from = sender.node;
         if let Some(placement) = ctx.placement.filter(|placement| placement.id() != sender.layout)
             && (placement.is_of_other_cluster(sender.layout) || is_outdated(sender, &message, placement))
@@ -54,8 +55,18 @@ impl Mechanisms {
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
         }
         observe(sender, &message, ctx);
+        if let Some(message) = left_out::screen(from, message, self.repair.sweep.progress(), ctx) {
+            self.dispatch(sender, message, ctx);
+        }
+    }
+
+    fn dispatch(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
+        let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
+        let from = sender.node;
         match message {
-            Message::Forward { op, life, .. } if life != ctx.identity.generation => {
+            Message::Forward { op, life, .. }
+                if life != ctx.identity.generation && Some(life) != ctx.arrivals.previous =>
+            {
                 // An earlier life may already have coordinated this write. If the current life coordinated it too, one
                 // write would become two, and the second could undo later writes. The outcome is therefore reported as
                 // unknown.
@@ -70,7 +81,7 @@ impl Mechanisms {
                 delete.into_iter().for_each(|(op, delete)| self.act_alone(op, delete, ctx));
             }
             Message::Forwarded { op, outcome } => {
-                coordinator.forwards.on_forwarded(op, from, outcome.map(|outcome| *outcome), ctx);
+                coordinator.on_forwarded(op, from, outcome.map(|outcome| *outcome), replica, ctx);
             }
             Message::Store { op, key, siblings, early } => {
                 replica.on_store(from, op, &key, &siblings, early, ctx);
@@ -169,14 +180,21 @@ impl Mechanisms {
     pub fn begin(&mut self, asker: Asker, request: Request, ctx: &mut Context) {
         ctx.meter.slots.note(&request.key);
         let zone = ctx.zone().clone();
-        self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
+        self.coordinator.begin(asker, Way::default(), &zone, request, &mut self.replica, ctx);
     }
 
     /// Coordinates a request that did not come from a client. The outcome arrives as if this node had forwarded the
     /// request to itself. The request is never passed on, because another node would treat it as a client's.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
-        self.coordinator.begin(asker, HOPS_MAX, &zone, request, &mut self.replica, ctx);
+        self.coordinator.begin(
+            asker,
+            Way { hops: HOPS_MAX, ..Way::default() },
+            &zone,
+            request,
+            &mut self.replica,
+            ctx,
+        );
     }
 
     /// Performs this node's next step in the sweep of deleted keys.

@@ -34,9 +34,33 @@ pub struct Pace {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct NodePace {
     latest: Option<Wait>,
+    punctuality: Punctuality,
     /// The shortest response time so far, which reflects network distance rather than queueing.
     fastest: Option<Duration>,
     straggler: Option<Straggler>,
+}
+
+/// The latest evidence of whether a node responds in time. Unlike a node's lag, this evidence never expires.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub struct Punctuality {
+    /// When the node last responded, and how long it took.
+    answered: (Instant, Duration),
+    /// The start of the most recent request that timed out.
+    unanswered: Option<Instant>,
+}
+
+impl Punctuality {
+    pub fn join(self, other: Punctuality) -> Punctuality {
+        Punctuality {
+            answered: self.answered.max(other.answered),
+            unanswered: self.unanswered.max(other.unanswered),
+        }
+    }
+
+    /// Returns whether the latest response took longer than `limit`, or a later request has timed out.
+    pub fn exceeds(self, limit: Duration) -> bool {
+        self.answered.1 > limit || self.unanswered >= Some(self.answered.0)
+    }
 }
 
 /// A request whose operation finished before the recipient responded.
@@ -61,14 +85,20 @@ impl Pace {
         self.all.note(took);
         let pace = self.nodes.entry(node).or_default();
         pace.latest = Some(Wait { ended: now, took, is_answered: true });
+        pace.punctuality.answered = (now, took);
         pace.fastest = Some(pace.fastest.map_or(took, |fastest| fastest.min(took)));
         pace.straggler.take_if(|straggler| straggler.started <= started);
     }
 
     /// Records that a request has timed out without a response from `node`.
     pub fn note_timeout(&mut self, node: NodeId, started: Instant, now: Instant) {
-        self.nodes.entry(node).or_default().latest =
-            Some(Wait { ended: now, took: now.since(started), is_answered: false });
+        let pace = self.nodes.entry(node).or_default();
+        pace.latest = Some(Wait { ended: now, took: now.since(started), is_answered: false });
+        pace.punctuality.unanswered = pace.punctuality.unanswered.max(Some(started));
+    }
+
+    pub fn punctuality(&self, node: NodeId) -> Punctuality {
+        self.nodes.get(&node).map(|pace| pace.punctuality).unwrap_or_default()
     }
 
     /// Records that operation `op` finished before `node` responded. Only the oldest such request is remembered.

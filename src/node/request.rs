@@ -242,6 +242,9 @@ pub enum Rejection {
 }
 
 impl Rejection {
+    /// No replica is in a position to coordinate the write.
+    pub const NO_COORDINATOR: Rejection = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
+
     /// Returns whether the rejection is due solely to the state of the coordinator's disk, in which case another
     /// replica may accept the request.
     pub(super) fn is_of_one_disk(&self) -> bool {
@@ -249,6 +252,13 @@ impl Rejection {
             self,
             Rejection::Damaged | Rejection::Rebuilding | Rejection::DiskFull | Rejection::Overloaded
         )
+    }
+
+    /// Returns whether the sender of a forwarded request should try another replica. An overloaded replica has already
+    /// tried to pass the request on, and further attempts would only add to the load.
+    pub(super) fn is_of_one_coordinator(&self) -> bool {
+        use Rejection::{Damaged, DiskFull, Rebuilding, Stopping, Timeout, Unavailable};
+        matches!(self, Damaged | DiskFull | Rebuilding | Stopping | Timeout { .. } | Unavailable { .. })
     }
 
     /// Returns the rejection used when too few replicas can serve a request.

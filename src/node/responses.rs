@@ -12,12 +12,13 @@
 //! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.
-//! - A node is **cut off** if it has failed to reach a quorum for a forwarded write, although the other replicas were
-//!   responding to the sender. For a while, writes are forwarded to other replicas.
+//! - A node is **overdue** if its latest response took a large part of a request's timeout, or if a request has timed
+//!   out since then. The node stays overdue until it responds promptly. A write that depends on a single coordinator
+//!   avoids both overdue coordinators and coordinators whose replicas are overdue.
 
 use alloc::collections::BTreeMap;
 
-use crate::base::id::{Generation, NodeId};
+use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::Pace;
 
@@ -26,6 +27,8 @@ use crate::node::pace::Pace;
 const LARGE: usize = 128 << 10;
 /// How long a read waits for a full copy when there are too few samples to compute a percentile.
 const COPY_PATIENCE: Duration = Duration::from_millis(50);
+/// The number of round trips that must fit into a request's timeout: a query, the write, and its second round.
+const ROUND_TRIPS: u64 = 3;
 /// The number of writes needed to earn one token.
 const WRITES_PER_TOKEN: u32 = 20;
 /// The maximum number of tokens that a coordinator can accumulate.
@@ -47,8 +50,8 @@ pub struct Responses {
     /// When each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
-    /// The time until which each node counts as cut off. Its responses prove nothing about its other links.
-    cut_off: BTreeMap<NodeId, Instant>,
+    /// The latest unanswered probe of each node, and when it was sent.
+    probes: BTreeMap<NodeId, (OpId, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
 }
@@ -72,7 +75,7 @@ impl Default for Responses {
             writes: Pace::default(),
             last: BTreeMap::new(),
             silent: BTreeMap::new(),
-            cut_off: BTreeMap::new(),
+            probes: BTreeMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
         }
     }
@@ -119,12 +122,34 @@ impl Responses {
         self.last.get(&node).is_some_and(|&last| last >= since)
     }
 
-    pub fn note_cut_off(&mut self, node: NodeId, until: Instant) {
-        self.cut_off.insert(node, until);
+    /// Returns whether generation `life` of `node` is unlikely to respond in time for a request with this `timeout`.
+    pub fn is_overdue(
+        &self,
+        node: NodeId,
+        life: Option<Generation>,
+        timeout: Duration,
+        now: Instant,
+    ) -> bool {
+        let limit = timeout.divided(ROUND_TRIPS);
+        self.silence(node, life).is_some_and(|silence| now.since(silence.since) > limit)
+            || self.reads.punctuality(node).join(self.writes.punctuality(node)).exceeds(limit)
     }
 
-    pub fn is_cut_off(&self, node: NodeId, now: Instant) -> bool {
-        self.cut_off.get(&node).is_some_and(|&until| now < until)
+    /// Returns when the unanswered probe of `node` was sent, if there is one.
+    pub fn probed(&self, node: NodeId) -> Option<Instant> {
+        self.probes.get(&node).map(|&(_, sent)| sent)
+    }
+
+    pub fn note_probe(&mut self, node: NodeId, op: OpId, now: Instant) {
+        self.probes.insert(node, (op, now));
+    }
+
+    /// Records the response time if `op` is the latest probe of `node`. Returns whether it is.
+    pub fn end_probe(&mut self, node: NodeId, op: OpId, now: Instant) -> bool {
+        let Some(&(_, sent)) = self.probes.get(&node).filter(|probe| probe.0 == op) else { return false };
+        self.probes.remove(&node);
+        self.reads.note(node, sent, now);
+        true
     }
 
     /// Classifies generation `life` of `node` as silent or merely late. `asked` is when the overdue request was sent.

@@ -171,11 +171,23 @@ impl Poll {
 
     /// Returns the state accepted by a majority under the same ballot, together with the replicas that accepted it.
     fn majority(&self) -> Option<(&Arc<Siblings>, Mask)> {
-        self.held.iter().filter(|(.., is_vote)| *is_vote).find_map(|(_, state, _)| {
+        let voted = self.held.iter().filter(|(.., is_vote)| *is_vote).find_map(|(_, state, _)| {
             let ballot = state.ballot();
             let voters = self.holders(|other, is_vote| is_vote && other.ballot() == ballot);
             self.need.met(voters).then_some((state, voters))
-        })
+        });
+        voted.or_else(|| self.swept_deletion())
+    }
+
+    /// Returns the newest state of a majority if it is a deletion that a sweep has removed from some replicas. Those
+    /// replicas refuse to accept it again, and need not: the sweep has shown that every replica had it.
+    fn swept_deletion(&self) -> Option<(&Arc<Siblings>, Mask)> {
+        let (_, newest, _) = self.held.iter().max_by_key(|(_, state, _)| state.ballot())?;
+        let [deletion] = newest.versions() else { return None };
+        let has_swept = |state: &Siblings| state.ballot().is_none() && state.clock().covers(deletion.dot);
+        let witnesses = self.holders(|state, _| has_swept(state) || state.versions() == newest.versions());
+        let is_swept = deletion.value.is_none() && self.held.iter().any(|(_, state, _)| has_swept(state));
+        (is_swept && self.need.met(witnesses)).then_some((newest, witnesses))
     }
 
     /// Returns `state` with its floor raised to the highest floor reported by any replica. Once a deleted register has

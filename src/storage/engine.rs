@@ -152,6 +152,8 @@ pub struct Engine {
     /// The file number at which the rotation of scrubs starts over. Without this limit, a busy store would only ever
     /// scrub its new tables.
     scrubs_until: u64,
+    /// The number of calls to [`Engine::scrub`] for which the active log has held writes.
+    log_age: u32,
     /// The file number of the last table in which a scrub found a damaged filter. A compaction rewrites the table.
     unfiltered: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
@@ -204,6 +206,7 @@ impl Engine {
             unscrubbed: Vec::new(),
             scrubbed: 0,
             scrubs_until: 0,
+            log_age: 0,
             unfiltered: None,
             damaged,
             suspects: None,
@@ -432,6 +435,7 @@ impl Engine {
             }
             Err(why) => return Err(self.poison(Operation::Append(self.wal.active()), why)),
         }
+        self.log_age = 0;
         let mut next = Memtable::new(self.config.memtable_bytes);
         if let Some(active) = Arc::get_mut(&mut self.active) {
             next.take_spare(active);

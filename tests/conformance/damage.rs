@@ -448,3 +448,18 @@ fn the_scrubs_of_a_busy_store_return_to_its_old_tables() {
     (3..12).for_each(|number| round(&mut store, number));
     assert!(store.engine.is_damaged());
 }
+
+#[test]
+fn a_quiet_store_does_not_keep_its_log_for_ever() {
+    let mut store = Store::must_open(small(), SimDisk::new());
+    store.put("key", Some("value"));
+    store.pump().expect("the disk works");
+    let files = store.disk.list().expect("the disk works");
+    let log = files.into_iter().find(|file| file.kind == FileKind::Wal).expect("a log");
+    for _ in 0..16 {
+        assert!(store.disk.list().expect("the disk works").contains(&log));
+        store.engine.scrub();
+        store.pump().expect("the disk works");
+    }
+    assert!(!store.disk.list().expect("the disk works").contains(&log));
+}

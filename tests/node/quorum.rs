@@ -234,6 +234,26 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` should be preferred again");
 }
 
+/// A sender that runs the previous version would pass the rejection on to its client.
+#[test]
+fn a_replica_that_is_cut_off_hands_writes_back_unless_the_sender_is_too_old() {
+    for is_old in [false, true] {
+        let mut table = Table::new(5);
+        let (replicas, others) = table.replicas("key");
+        table.put(others[0], "key", "first");
+        let (_, near, _) = forwarded(&table);
+        table.old_builds.extend(is_old.then_some(others[0]));
+        table.cut.extend(replicas.iter().flat_map(|&node| [(node, near), (near, node)]));
+        let is_written = [(); 2].map(|()| {
+            let tag = table.ask(others[0], strict(put("key", "value")));
+            table.advance(Duration::from_secs(3));
+            matches!(table.replies[&tag], Outcome::Written { .. })
+        });
+        assert_eq!(is_written, [false, !is_old]);
+        assert_eq!(table.count(Fact::CoordinatorCutOff), usize::from(!is_old));
+    }
+}
+
 /// A node crashes and restarts while a replica is syncing a write that the node coordinated. The late acknowledgement
 /// must not count towards a new write.
 #[test]

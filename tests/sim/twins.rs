@@ -29,7 +29,7 @@ fn hurried(path: &Path) -> Arc<Scenario> {
     // Faults take up most of a shortened run, so the limits on availability and costs do not apply.
     let expect = &mut scenario.expect;
     (expect.availability, expect.overhead, expect.slowdown, expect.growth) = (None, None, None, None);
-    expect.clock_entries = None;
+    (expect.clock_entries, expect.served) = (None, None);
     for group in &mut scenario.clients {
         group.start = group.start.min(Instant::ZERO + Duration::from_millis(1_500));
     }

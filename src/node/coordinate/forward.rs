@@ -9,11 +9,14 @@
 //! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write
 //! therefore also carries the target replica's generation, so that a restarted replica does not coordinate the write
 //! again.
+//!
+//! A replica that expects to miss the quorum *hands the write back* without applying it, and the sender tries another
+//! replica ([`choose`](crate::node::coordinate::choose)). If the sender has no better choice, it *insists*: it sends
+//! the write with the highest hop count, which forbids the recipient to hand it back or pass it on.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::{Generation, NodeId, OpId, Zone};
 use crate::base::limits::PerReplica;
 use crate::base::time::{Duration, Instant};
@@ -24,13 +27,67 @@ use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
+use crate::node::wire::Sender;
 use crate::quorum::need::Knob;
-use crate::ring::preference;
 use crate::ring::token::slot_of;
 
-/// How long writes avoid a replica that is cut off, in multiples of `suspect_after`. Afterwards, some writes may fail
-/// again. Until then, this node and the others may choose different homes for a key.
-const CUT_OFF_FOR: u64 = 4;
+/// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
+/// forward a request in a loop forever.
+pub const HOPS_MAX: u8 = 2;
+
+/// The first protocol version whose senders try another replica when a write is handed back.
+const HANDS_BACK_SINCE: u8 = 19;
+
+/// Where a request has been so far. The default describes a client's new request.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Way {
+    /// The number of times that the request was forwarded on its way to this node.
+    pub hops: u8,
+    /// Whether the sender will try another replica if this node hands the request back.
+    pub may_hand_back: bool,
+    /// The replicas that have handed the request back to this node.
+    pub tried: PerReplica<NodeId>,
+    /// The replica that must take the request after all, because no other is more likely to succeed.
+    pub insists_on: Option<NodeId>,
+}
+
+impl Way {
+    pub fn forwarded(sender: Sender, hops: u8) -> Way {
+        let may_hand_back = (1..HOPS_MAX).contains(&hops) && sender.version >= HANDS_BACK_SINCE;
+        Way { hops, may_hand_back, ..Way::default() }
+    }
+
+    /// Returns the hop count for `to`. A recipient that is overdue was chosen for lack of a better one.
+    fn hops_to(&self, to: NodeId, ctx: &Context) -> u8 {
+        if self.tried.contains(&to) || ctx.is_overdue(to) { HOPS_MAX } else { self.hops + 1 }
+    }
+
+    /// Returns the way of another attempt after `node` has rejected the request, or `None` if the rejection is final.
+    /// Only the node that the client contacted tries again, and it asks each replica at most twice.
+    fn after_rejection(mut self, node: NodeId, why: Rejection, key: &[u8], ctx: &Context) -> Option<Way> {
+        if self.hops > 0 || !why.is_of_one_coordinator() || self.tried.contains(&node) {
+            return None;
+        }
+        self.tried.try_push(node).ok()?;
+        let is_better =
+            |&other: &NodeId| !self.tried.contains(&other) && ctx.usable(other) && !ctx.is_overdue(other);
+        let has_better = ctx.placement?.replicas(slot_of(key)).iter().any(is_better);
+        if !has_better && matches!(why, Rejection::Timeout { .. }) {
+            return None;
+        }
+        self.insists_on = (!has_better && !why.is_of_one_disk() && ctx.usable(node)).then_some(node);
+        Some(self)
+    }
+}
+
+/// A write that a replica has rejected without applying it, and that another replica may be able to coordinate.
+pub struct HandedBack {
+    pub asker: Asker,
+    pub way: Way,
+    pub zone: Zone,
+    /// The request, with the time that remains as its timeout.
+    pub request: Request,
+}
 
 /// A write that this node has forwarded to another node for coordination.
 #[derive(Clone, Debug, Hash)]
@@ -47,6 +104,7 @@ struct Forward {
     /// would treat it as a new write.
     own_life: Generation,
     hops: u8,
+    way: Way,
     zone: Zone,
     request: Request,
     needed: (Knob, u8),
@@ -59,26 +117,6 @@ impl Forward {
             true => Outcome::Unknown { acks: 0, needed, unmet, write: None },
             false => Outcome::Rejected(Rejection::Timeout { knob: unmet, answers: 0, needed }),
         }
-    }
-
-    /// Returns whether the recipient has waited in vain for a quorum that this node could have reached without it.
-    fn shows_cut_off(&self, outcome: &Outcome, ctx: &Context) -> bool {
-        let lacks_answers = match *outcome {
-            Outcome::Unknown { unmet: Knob::W, acks, needed, .. } => acks < needed,
-            Outcome::Rejected(Rejection::Timeout { answers, needed, .. }) => answers < needed,
-            _ => false,
-        };
-        let replicas =
-            ctx.placement.map_or(&[][..], |placement| placement.replicas(slot_of(&self.request.key)));
-        let others = replicas.iter().filter(|&&node| node != self.to);
-        let reached =
-            others.filter(|&&node| node == ctx.me() || ctx.responses.has_responded(node, self.started));
-        // A client may have chosen a timeout that no coordinator can meet.
-        let was_patient = ctx.now.mono.since(self.started) > ctx.responses.write_patience(0);
-        self.request.command.is_write()
-            && lacks_answers
-            && was_patient
-            && reached.count() >= usize::from(self.needed.1)
     }
 
     fn send(&self, op: OpId, ctx: &mut Context) {
@@ -94,12 +132,12 @@ pub struct Forwards {
 }
 
 impl Forwards {
-    /// Forwards a write to `to` or, if `to` is `None`, to the nearest responsive replica.
+    /// Forwards a write to the replica `to`. If there is none, the error names the missing quorum, if possible.
     #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
     pub fn begin(
         &mut self,
         asker: Asker,
-        hops: u8,
+        way: &Way,
         route: &Route,
         mut request: Request,
         consistency: Consistency,
@@ -112,7 +150,7 @@ impl Forwards {
         } else {
             (Knob::R, 1)
         };
-        let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
+        let to = to.ok_or(Rejection::NO_COORDINATOR)?;
         let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. The
@@ -121,7 +159,7 @@ impl Forwards {
         request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.write_patience(request.command.value_bytes()));
-        let (hops, zone) = (hops + 1, route.zone.clone());
+        let (hops, zone) = (way.hops_to(to, ctx), route.zone.clone());
         let forward = Forward {
             asker,
             started,
@@ -131,6 +169,7 @@ impl Forwards {
             life,
             own_life: ctx.identity.generation,
             hops,
+            way: way.clone(),
             zone,
             request,
             needed,
@@ -156,20 +195,31 @@ impl Forwards {
 
     /// Handles the outcome reported by the replica. The outcome is `None` if the write was addressed to an earlier
     /// incarnation of the replica, because the current incarnation cannot tell whether the earlier one coordinated the
-    /// write.
-    pub fn on_forwarded(&mut self, op: OpId, node: NodeId, outcome: Option<Outcome>, ctx: &mut Context) {
+    /// write. Returns the write if the recipient has handed it back.
+    pub fn on_forwarded(
+        &mut self,
+        op: OpId,
+        node: NodeId,
+        outcome: Option<Outcome>,
+        ctx: &mut Context,
+    ) -> Option<HandedBack> {
         if self.open.get(&op).is_none_or(|forward| forward.to != node) {
-            return ctx.fact(Fact::OutcomeLate);
+            ctx.fact(Fact::OutcomeLate);
+            return None;
         }
-        let Some(forward) = self.open.remove(&op) else { return };
+        let forward = self.open.remove(&op)?;
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
-        if outcome.as_ref().is_some_and(|outcome| forward.shows_cut_off(outcome, ctx)) {
-            let until = ctx.now.mono + ctx.config.suspect_after.saturating_mul(CUT_OFF_FOR);
-            ctx.responses.note_cut_off(node, until);
-            ctx.fact(Fact::CoordinatorCutOff);
+        if let Some(Outcome::Rejected(why)) = outcome
+            && ctx.now.mono < forward.deadline
+            && let Some(way) = forward.way.clone().after_rejection(node, why, &forward.request.key, ctx)
+        {
+            let Forward { asker, zone, mut request, deadline, .. } = forward;
+            request.options.timeout = Some(deadline.since(ctx.now.mono));
+            return Some(HandedBack { asker, way, zone, request });
         }
         answer(forward.asker, outcome.unwrap_or_else(|| forward.unknown()), ctx);
+        None
     }
 
     /// Times out a forwarded write that the replica has not answered.
@@ -177,6 +227,7 @@ impl Forwards {
         let Some(forward) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ForwardExpired);
         ctx.clients.note_timeout();
+        ctx.responses.writes.note_timeout(forward.to, forward.started, ctx.now.mono);
         ctx.end_wait(op, forward.late);
         answer(forward.asker, forward.unknown(), ctx);
     }
@@ -196,51 +247,10 @@ impl Forwards {
     }
 }
 
-/// Returns the first replica, in preference order, that has not gone silent. If all have gone silent, falls back to the
-/// first replica that is due for a retry or, failing that, the first usable one. Replicas that lag or are cut off come
-/// last.
-fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejection> {
-    let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
-    // Usable replicas that have only just been assigned the slot are ranked last, because they would only forward the
-    // write again.
-    let others = order.iter().copied().filter(|&node| node != ctx.me() && ctx.usable(node));
-    let mut usable: PerReplica<NodeId> = others.collect();
-    let first = usable.first().copied();
-    usable.sort_by_key(|&node| {
-        let is_cut_off = ctx.responses.is_cut_off(node, ctx.now.mono);
-        (is_cut_off, route.placement.gains(node, route.slot), ctx.responses.lag(node, ctx.now.mono))
-    });
-    ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
-    let none = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
-    let &nearest = usable.first().ok_or(none)?;
-    let responding = usable.iter().copied().find(|&node| ctx.responds(node)).unwrap_or(nearest);
-    let chosen = first_without_doubt(&usable, key, ctx).unwrap_or(responding);
-    ctx.out.facts.extend((chosen != nearest).then_some(Fact::SilentAvoided));
-    Ok(chosen)
-}
-
-/// Returns the first usable node, skipping any that went silent and have not responded since. Most requests can safely
-/// double as probes, because they also go to other nodes. A forwarded write has only one recipient, so a silent node is
-/// instead probed with a `Fetch`, whose reply is ignored.
-pub fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Option<NodeId> {
-    for &node in nodes {
-        if ctx.usable(node) && !ctx.is_in_doubt(node) {
-            return Some(node);
-        }
-        if ctx.responds(node) {
-            ctx.note_absent(node, ctx.now.mono);
-            let op = ctx.begin_question();
-            ctx.send(node, Message::Fetch { op, key: key.clone(), digest: true });
-        }
-    }
-    None
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::id::ClientTag;
-    use crate::base::time::Duration;
     use crate::node::request::Command;
     use crate::node::testing::Bench;
 
@@ -259,7 +269,15 @@ mod tests {
             };
             let asker = Asker::Client(ClientTag(1));
             forwards
-                .begin(asker, 0, &route, request, Consistency::default(), None, ctx)
+                .begin(
+                    asker,
+                    &Way::default(),
+                    &route,
+                    request,
+                    Consistency::default(),
+                    Some(placement.replicas(route.slot)[0]),
+                    ctx,
+                )
                 .expect("a replica is usable");
         });
         let sent = bench.sent();
@@ -269,46 +287,5 @@ mod tests {
         bench.shared.identity.generation = Generation::nth(2);
         bench.act(|_, ctx| forwards.hurry(*op, ctx));
         assert_eq!(bench.sent(), []);
-    }
-
-    fn recipient(bench: &mut Bench, key: &Bytes) -> NodeId {
-        bench.act(|_, ctx| {
-            let placement = ctx.placement.expect("the cluster has formed");
-            let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
-            choose(&route, key, ctx).expect("a replica is usable")
-        })
-    }
-
-    #[test]
-    fn a_write_is_not_forwarded_to_a_lagging_replica() {
-        let mut bench = Bench::new(5);
-        let key = bench.key(false);
-        let (nearest, started) = (recipient(&mut bench, &key), bench.now.mono);
-        (0..100).for_each(|_| bench.shared.responses.writes.note(nearest, started, started));
-        assert_eq!(recipient(&mut bench, &key), nearest);
-        bench.pass(Duration::from_secs(1));
-        bench.shared.responses.writes.note(nearest, started, bench.now.mono);
-        assert_ne!(recipient(&mut bench, &key), nearest);
-        assert!(bench.out.facts.contains(&Fact::LaggingAvoided));
-    }
-
-    /// If forwarded writes served as probes, a write would be lost whenever the probed node had just died.
-    #[test]
-    fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
-        let mut bench = Bench::new(5);
-        let key = bench.key(false);
-        let choose = |bench: &mut Bench| recipient(bench, &key);
-        let nearest = choose(&mut bench);
-        bench.act(|_, ctx| ctx.note_closed(nearest));
-        let second = choose(&mut bench);
-        assert!(second != nearest && bench.sent().is_empty());
-
-        bench.pass(bench.shared.config.suspect_after);
-        assert_eq!(choose(&mut bench), second);
-        let sent = bench.sent();
-        assert!(matches!(sent[..], [(node, Message::Fetch { digest: true, .. })] if node == nearest));
-        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "only one probe should be sent");
-        bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
-        assert_eq!(choose(&mut bench), nearest);
     }
 }

@@ -4,6 +4,7 @@
 //! the write forwards it to a replica.
 
 pub mod answer;
+pub mod choose;
 pub mod forward;
 pub mod list;
 pub mod read;
@@ -17,7 +18,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::invariant::Broken;
-use crate::base::limits::{EDITS_MAX, KEY_MAX, PerReplica, siblings_bytes_max};
+use crate::base::limits::{EDITS_MAX, KEY_MAX, siblings_bytes_max};
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::{Edit, edits_are_valid};
@@ -25,7 +26,7 @@ use crate::node::arrivals::Arrival;
 use crate::node::consistency::{Consistency, Options, TIMEOUT_MAX, Word};
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
-use crate::node::coordinate::forward::{Forwards, first_without_doubt};
+use crate::node::coordinate::forward::{Forwards, HOPS_MAX, HandedBack, Way};
 use crate::node::coordinate::list::Listings;
 use crate::node::coordinate::read::Reads;
 use crate::node::coordinate::register::Registers;
@@ -41,9 +42,6 @@ use crate::quorum::tally::{Impossible, Level};
 use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 
-/// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
-/// forward a request in a loop forever.
-pub const HOPS_MAX: u8 = 2;
 /// The maximum number of reads, and of writes, that a full coordinator scans (oldest first) for an operation to evict.
 /// The limit keeps rejections cheap.
 const ROOM_SEARCH: usize = 256;
@@ -67,21 +65,41 @@ impl Coordinator {
     pub fn begin(
         &mut self,
         asker: Asker,
-        hops: u8,
+        way: Way,
         zone: &Zone,
         request: Request,
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        if let Err(rejection) = self.route(asker, hops, zone, request, replica, ctx) {
+        if let Err(rejection) = self.route(asker, way, zone, request, replica, ctx) {
             answer(asker, Outcome::Rejected(rejection), ctx);
+        }
+    }
+
+    /// Handles the outcome of a forwarded request, and routes the request again if its recipient has handed it back.
+    pub fn on_forwarded(
+        &mut self,
+        op: OpId,
+        from: NodeId,
+        outcome: Option<Outcome>,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
+        let back = self.forwards.on_forwarded(op, from, outcome, ctx);
+        self.begin_again(back, replica, ctx);
+    }
+
+    fn begin_again(&mut self, back: Option<HandedBack>, replica: &mut Replica, ctx: &mut Context) {
+        if let Some(HandedBack { asker, way, zone, request }) = back {
+            ctx.fact(Fact::ForwardedElsewhere);
+            self.begin(asker, way, &zone, request, replica, ctx);
         }
     }
 
     fn route(
         &mut self,
         asker: Asker,
-        hops: u8,
+        way: Way,
         zone: &Zone,
         request: Request,
         replica: &mut Replica,
@@ -95,20 +113,21 @@ impl Coordinator {
         let route = &Route { placement, slot, zone };
         let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
         let consistency = if is_register { of_registers(&consistency) } else { consistency };
-        let is_for_home = hops == 0
-            && if is_register {
-                request.command.is_write()
-            } else {
-                is_for_home(&request, route, &consistency)
-            };
-        let home = is_for_home.then(|| home(route, &request, ctx)).flatten();
-        if home.is_some() {
-            return self.forwards.begin(asker, hops, route, request, consistency, home, ctx);
+        let (hops, is_write) = (way.hops, request.command.is_write());
+        if is_write && way.may_hand_back && placement.owns(ctx.me(), slot) {
+            choose::hand_back(route, &request.key, &consistency, replica, ctx)?;
         }
-        if ctx.now.mono < self.outdated_until
-            && hops < HOPS_MAX
-            && self.forwards.begin(asker, hops, route, request.clone(), consistency, None, ctx).is_ok()
-        {
+        let is_for_home =
+            hops == 0 && if is_register { is_write } else { is_for_home(&request, route, &consistency) };
+        let home = || is_for_home.then(|| choose::home(route, &request.key, &way.tried, ctx)).flatten();
+        if let to @ Some(_) = way.insists_on.or_else(home) {
+            return self.forwards.begin(asker, &way, route, request, consistency, to, ctx);
+        }
+        let mut forward = |request: Request, ctx: &mut Context| {
+            let to = choose::nearest(route, &request.key, &way.tried, ctx);
+            self.forwards.begin(asker, &way, route, request, consistency, to, ctx)
+        };
+        if ctx.now.mono < self.outdated_until && hops < HOPS_MAX && forward(request.clone(), ctx).is_ok() {
             ctx.fact(Fact::OutdatedForwarded);
             return Ok(());
         }
@@ -118,33 +137,30 @@ impl Coordinator {
         if matches!(request.command, Command::Alter(_)) {
             return Err(Rejection::NotRegister);
         }
-        if !request.command.is_write() {
+        if !is_write {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
         }
-        if placement.owns(ctx.me(), slot) {
-            let begun = match replica.is_backlogged(ctx.me(), ctx) {
-                true => Err(Rejection::Overloaded),
-                false => self.writes.begin(asker, route, &request, &consistency, replica, ctx),
-            };
-            return match begun {
-                Err(why) if why.is_of_one_disk() && hops < HOPS_MAX => {
-                    let forwarded = self.forwards.begin(asker, hops, route, request, consistency, None, ctx);
-                    ctx.out.facts.extend(forwarded.is_ok().then_some(Fact::WritePassedOn));
-                    forwarded.map_err(|_| why)
-                }
-                begun => begun,
-            };
+        let is_replica = placement.owns(ctx.me(), slot);
+        if !is_replica && !is_stand_in_write(route, &consistency, ctx) {
+            return if hops < HOPS_MAX { forward(request, ctx) } else { Err(Rejection::NO_COORDINATOR) };
         }
-        if is_stand_in_write(route, &consistency, ctx) {
-            if replica.is_backlogged(ctx.me(), ctx) {
-                return Err(Rejection::Overloaded);
+        let begun = match (replica.is_backlogged(ctx.me(), ctx), is_replica) {
+            (true, _) => Err(Rejection::Overloaded),
+            (false, true) => self.writes.begin(asker, route, &request, &consistency, replica, ctx),
+            (false, false) => {
+                self.writes.begin_as_stand_in(asker, route, &request, &consistency, replica, ctx)
             }
-            return self.writes.begin_as_stand_in(asker, route, &request, &consistency, replica, ctx);
+        };
+        match begun {
+            // A node that has just joined knows less about the other replicas than the sender does.
+            Err(Rejection::Rebuilding) if way.may_hand_back => begun,
+            Err(why) if why.is_of_one_disk() && is_replica && hops < HOPS_MAX => {
+                let forwarded = forward(request, ctx);
+                ctx.out.facts.extend(forwarded.is_ok().then_some(Fact::WritePassedOn));
+                forwarded.map_err(|_| why)
+            }
+            begun => begun,
         }
-        if hops >= HOPS_MAX {
-            return Err(Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 });
-        }
-        self.forwards.begin(asker, hops, route, request, consistency, None, ctx)
     }
 
     /// If the coordinator is at capacity, makes room by evicting an operation whose client already has its reply.
@@ -185,6 +201,11 @@ impl Coordinator {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });
         }
+        if request.id.is_some() && ctx.timers.suspension(ctx.now.mono) > Some(consistency.timeout) {
+            // The client has probably retried elsewhere, so long ago that the key may no longer record the request.
+            ctx.fact(Fact::StaleRequest);
+            return Err(Rejection::Overloaded);
+        }
         // Rejecting early lets the client try another node immediately instead of waiting for a timeout.
         let is_full = self.len() >= ctx.config.limits.ops_max;
         ctx.out.facts.extend(is_full.then_some(Fact::OperationsFull));
@@ -201,18 +222,20 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        let (asker, way) = (Asker::Peer { node: sender.node, op }, Way::forwarded(sender, hops));
         if !request.command.is_write() {
             // Repeating a read is harmless, and its result may be too large to remember.
-            return self.begin(Asker::Peer { node: sender.node, op }, hops, zone, request, replica, ctx);
+            return self.begin(asker, way, zone, request, replica, ctx);
         }
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
-            // The sender has probably given up long ago, and the write could undo those that have followed it.
+            // The sender has probably given up long ago, and the write could undo those that have followed it. A
+            // sender that is still waiting tries again.
             Arrival::New if ctx.timers.suspension(ctx.now.mono) > request.options.timeout => {
                 ctx.fact(Fact::StaleForward);
-                answer(Asker::Peer { node: sender.node, op }, Outcome::Rejected(Rejection::Overloaded), ctx);
+                answer(asker, Outcome::Rejected(Rejection::NO_COORDINATOR), ctx);
             }
             Arrival::New => {
-                self.begin(Asker::Peer { node: sender.node, op }, hops, zone, request, replica, ctx);
+                self.begin(asker, way, zone, request, replica, ctx);
             }
             Arrival::Known => ctx.fact(Fact::ForwardRepeated),
             Arrival::Answered(outcome) => {
@@ -250,8 +273,9 @@ impl Coordinator {
     ) {
         if self.reads.began(op) {
             self.reads.on_fetched(op, from, held, replica, ctx);
-        } else {
-            self.writes.on_fetched(op, from, &held, replica, ctx);
+        } else if !ctx.responses.end_probe(from, op, ctx.now.mono) {
+            let back = self.writes.on_fetched(op, from, &held, replica, ctx);
+            self.begin_again(back, replica, ctx);
         }
     }
 
@@ -267,6 +291,8 @@ impl Coordinator {
     /// them.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.reads.hurry(op, replica, ctx);
+        let back = self.writes.hurry_query(op, replica, ctx);
+        self.begin_again(back, replica, ctx);
         self.writes.hurry(op, replica, ctx);
         self.forwards.hurry(op, ctx);
         self.registers.hurry(op, replica, ctx);
@@ -318,22 +344,6 @@ fn of_registers(asked: &Consistency) -> Consistency {
     Options { timeout: Some(asked.timeout), ..Options::of(Word::Quorum) }.resolve(&Consistency::default())
 }
 
-/// Returns the key's *home*, unless it is this node. The home is the first replica that responds, so all nodes usually
-/// choose the same one.
-fn home(route: &Route, request: &Request, ctx: &mut Context) -> Option<NodeId> {
-    let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
-    if request.command.is_write() {
-        // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
-        let is_ordinary = !route.placement.is_strong(&request.key);
-        let is_fetching = |node| is_ordinary && ctx.view.standing(node).transfer.is_some();
-        let (responses, now) = (&ctx.responses, ctx.now.mono);
-        replicas.sort_by_key(|&node| {
-            (responses.is_cut_off(node, now), is_fetching(node), responses.is_swamped(node, now))
-        });
-    }
-    first_without_doubt(&replicas, &request.key, ctx).filter(|&home| home != ctx.me())
-}
-
 /// Returns whether the key's home should coordinate a write to an ordinary key. If two replicas coordinate concurrent
 /// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
 /// time. A client that waits for less than a majority, or that names zones, prefers to save the hop.
@@ -367,7 +377,7 @@ mod tests {
         let request = Request { key: key.clone(), command, options: Options::default(), id: None };
         bench.act(|replica, ctx| {
             let zone = ctx.zone().clone();
-            coordinator.begin(CLIENT, 0, &zone, request, replica, ctx);
+            coordinator.begin(CLIENT, Way::default(), &zone, request, replica, ctx);
         });
     }
 
@@ -417,7 +427,7 @@ mod tests {
                 }
                 let request = Request { key: key.clone(), command, options: Options::default(), id: None };
                 bench.act(|replica, ctx| {
-                    coordinator.begin(asker, 0, &ctx.zone().clone(), request, replica, ctx);
+                    coordinator.begin(asker, Way::default(), &ctx.zone().clone(), request, replica, ctx);
                 });
             }
             bench.act(|_, ctx| coordinator.abandon(ctx));
@@ -497,7 +507,7 @@ mod tests {
         assert_eq!(sent.len(), 1);
         assert!(bench.others(&key).contains(&sent[0].0));
         let (op, other) = (op_of(&sent[0].1), bench.others(&key).into_iter().find(|&node| node != sent[0].0));
-        let answer = Outcome::Rejected(Rejection::Stopping);
+        let answer = Outcome::Rejected(Rejection::Overflow);
         for node in [other.expect("three replicas"), sent[0].0] {
             assert!(outcomes(&mut bench).is_empty());
             let answer = Some(answer.clone());
@@ -515,11 +525,11 @@ mod tests {
             let request = Request { key: key.clone(), command: put(), options: Options::default(), id: None };
             bench.act(|replica, ctx| {
                 let zone = ctx.zone().clone();
-                coordinator.begin(CLIENT, hops, &zone, request, replica, ctx);
+                coordinator.begin(CLIENT, Way { hops, ..Way::default() }, &zone, request, replica, ctx);
             });
             assert_eq!(bench.sent().len(), usize::from(hops < HOPS_MAX));
         }
-        let refused = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
+        let refused = Rejection::NO_COORDINATOR;
         assert_eq!(outcomes(&mut bench), [Outcome::Rejected(refused)]);
     }
 

@@ -20,6 +20,7 @@
 pub mod agreement;
 pub mod catch_up;
 pub mod large_slots;
+pub mod left_out;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;

@@ -27,7 +27,7 @@ use alloc::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::disk::{Disk, DiskError};
@@ -71,6 +71,8 @@ pub struct Replica {
     was_short: bool,
     /// Whether the newest log contains the notes that no other replica can restore.
     are_notes_logged: bool,
+    /// When this node first requested a sync after the last one completed.
+    syncs_since: Option<Instant>,
 }
 
 impl Replica {
@@ -88,6 +90,7 @@ impl Replica {
             was_full: false,
             was_short: false,
             are_notes_logged: false,
+            syncs_since: None,
         }
     }
 
@@ -277,6 +280,7 @@ impl Replica {
         result: Result<(), DiskError>,
         ctx: &mut Context,
     ) -> Result<(), DiskError> {
+        self.syncs_since = None;
         let before = self.store.engine.durable();
         self.store.engine.synced(ticket, result, ctx.disk).map_err(|poisoned| poisoned.why)?;
         let Store { ingestion, engine, forest, .. } = &mut self.store;
@@ -325,9 +329,15 @@ impl Replica {
     /// Asks the driver to run any syncs that are due.
     pub fn request_syncs(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
         while let Some(request) = self.store.engine.poll_sync(ctx.disk).map_err(|poisoned| poisoned.why)? {
+            self.syncs_since.get_or_insert(ctx.now.mono);
             ctx.out.syncs.push(request);
         }
         Ok(())
+    }
+
+    /// Returns how long the disk has had work without completing any sync.
+    pub fn sync_wait(&self, now: Instant) -> Duration {
+        self.syncs_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Copies the irreplaceable notes (those that no other replica can restore) into each new log. If the notes were

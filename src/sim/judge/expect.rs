@@ -14,6 +14,7 @@ use crate::base::id::ClusterId;
 use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
+use crate::node::request::Rejection;
 use crate::sim::judge::changes::{Changes, Traffic};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::guarantee;
@@ -21,10 +22,11 @@ use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::check::staleness::{self, Missed};
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::report::stats::{self, SlowestSecond};
-use crate::sim::scenario::expectation::{Availability, Expect, Limits};
+use crate::sim::report::story;
+use crate::sim::scenario::expectation::{Availability, Expect, Limits, Served};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::Excess;
-use crate::sim::world::operation::{Class, Operation};
+use crate::sim::world::operation::{Class, End, Operation};
 
 /// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
 pub const NOT_MEASURED: &str = "not-measured";
@@ -61,6 +63,7 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
     if let Some(limit) = expect.availability {
         checks.push(available(limit, history));
     }
+    checks.extend(expect.served.as_ref().map(|wanted| served(wanted, history)));
     checks.extend(expect.throughput.map(|least| throughput(least, history)));
     if !expect.latency.is_empty() {
         let mut findings = Findings::default();
@@ -218,6 +221,27 @@ fn available(limit: Availability, history: &[Operation]) -> Check {
         .conclude("availability", format!("{ok} of {all} operations succeeded, at least {least} expected"))
 }
 
+fn served(Served { from, hosts }: &Served, history: &[Operation]) -> Check {
+    let mut findings = Findings::default();
+    let covered = history.iter().filter(|one| one.start >= *from && hosts.contains(&(one.node as usize - 1)));
+    for operation in covered.clone().filter(|one| !is_served(&one.result)) {
+        let text = || format!("{operation} was not served: {}", story::result(&operation.result));
+        findings.add(|| Finding::new("unserved", text()).by(operation));
+    }
+    findings.conclude("served", format!("all {} operations from {from} on were served", covered.count()))
+}
+
+/// Returns whether the operation succeeded or was rejected because of what its key holds. A healthy cluster would
+/// reject such an operation too.
+fn is_served(result: &End) -> bool {
+    use Rejection::{Changed, Large, Overflow, Siblings, Type};
+    result.class() == Class::Ok
+        || matches!(
+            result,
+            End::Rejected(Some(Changed | Large { .. } | Overflow | Siblings { .. } | Type { .. }))
+        )
+}
+
 fn throughput(least: Ppm, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
     let Some(slowest) = stats::slowest_second(history) else {
@@ -351,5 +375,15 @@ mod tests {
         assert_eq!(failed(Expect { holds: [guarantee].into(), ..Expect::default() }), Vec::<String>::new());
         let breaks = failed(Expect { breaks: [guarantee].into(), ..Expect::default() });
         assert!(breaks[0].contains("but was not"), "{breaks:?}");
+    }
+
+    #[test]
+    fn only_the_named_nodes_must_serve_and_only_from_the_given_time() {
+        let history = history();
+        let failed = history.iter().find(|one| one.class() != Class::Ok).expect("one read is rejected");
+        let host = failed.node as usize - 1;
+        let passes = |from, host| served(&Served { from, hosts: [host].into() }, &history).ok;
+        assert!(!passes(failed.start, host));
+        assert!(passes(failed.start + Duration(1), host) && passes(failed.start, host + 1));
     }
 }

@@ -231,7 +231,7 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
             Some(Coordinators::Home) => plan::Coordinators::Home,
             Some(Coordinators::Failover) => plan::Coordinators::Failover,
         },
-        nodes: nodes(&group.nodes, stage)?,
+        nodes: stage.nodes_or_all(&group.nodes)?,
         strong: stage.nodes[0].strong.clone(),
         options: options(group, stage)?,
         sessions: group.sessions,
@@ -284,15 +284,6 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
     let zones_max = config.n.min(u8::try_from(zones.len()).unwrap_or(u8::MAX));
     within("zones", &group.zones, 1, 1, zones_max)?;
     Ok(options)
-}
-
-/// Returns the zero-based indices of the nodes to which the group sends requests.
-fn nodes(names: &Option<Spanned<Vec<Spanned<String>>>>, stage: &Stage) -> Checked<Vec<usize>> {
-    let Some(spanned) = names else { return Ok((0..stage.nodes.len()).collect()) };
-    if spanned.get_ref().is_empty() {
-        return refuse(spanned.span(), "nodes cannot be empty".into(), "at least one node");
-    }
-    spanned.get_ref().iter().map(|name| stage.node(name)).collect()
 }
 
 fn pace(group: &Group, count: u32) -> Checked<Pace> {

@@ -9,11 +9,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::checked::{Checked, refuse, within};
-use super::faults;
+use super::faults::{self, Stage};
 use super::place::Spanned;
 use super::text::As;
 use crate::base::rng::Ppm;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::scenario::expectation::{self, Availability, Expect};
 use crate::sim::scenario::guarantee::Guarantee;
@@ -39,6 +39,7 @@ pub(super) struct File {
     breaks: Vec<Spanned<String>>,
     availability: Option<As<Ppm>>,
     failures: Option<Spanned<u64>>,
+    served: Option<Served>,
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
     staleness: Staleness,
@@ -46,6 +47,19 @@ pub(super) struct File {
     state_bytes: Option<u64>,
     same_placement: bool,
     idle: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Served {
+    from: As<Duration>,
+    nodes: Option<Spanned<Vec<Spanned<String>>>>,
+}
+
+impl Served {
+    fn check(self, stage: &Stage) -> Checked<expectation::Served> {
+        Ok(expectation::Served { from: Instant::ZERO + self.from.0, hosts: stage.nodes_or_all(&self.nodes)? })
+    }
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
@@ -80,7 +94,7 @@ impl<T> Limits<T> {
 }
 
 /// Validates the `[expect]` table and converts it to an [`Expect`].
-pub(super) fn check(file: File) -> Checked<Expect> {
+pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
     let holds = file.holds.iter().map(guarantee).collect::<Checked<Vec<Guarantee>>>()?;
     let breaks = file.breaks.iter().map(guarantee).collect::<Checked<Vec<Guarantee>>>()?;
     if let Some(both) =
@@ -123,6 +137,7 @@ pub(super) fn check(file: File) -> Checked<Expect> {
         holds,
         breaks,
         availability,
+        served: file.served.map(|served| served.check(stage)).transpose()?,
         throughput: file.throughput.map(|share| share.0),
         latency: file
             .latency

@@ -3,7 +3,7 @@
 use std::vec::Vec;
 
 use crate::base::rng::Ppm;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::fault::FaultKind;
@@ -41,6 +41,7 @@ pub struct Expect {
     pub holds: Vec<Guarantee>,
     pub breaks: Vec<Guarantee>,
     pub availability: Option<Availability>,
+    pub served: Option<Served>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.
     pub throughput: Option<Ppm>,
     /// Latency limits for successful operations, in nanoseconds.
@@ -83,6 +84,13 @@ impl Availability {
             Availability::Failures(most) => most,
         }
     }
+}
+
+/// The operations that must all be served: those that start at `from` or later and go to one of `hosts`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Served {
+    pub from: Instant,
+    pub hosts: Vec<usize>,
 }
 
 /// The upper limit for each percentile.

@@ -439,6 +439,15 @@ impl Stage<'_> {
             }
         }
     }
+
+    /// Returns the zero-based indices of the named nodes, or of all nodes if there is no list.
+    pub(super) fn nodes_or_all(&self, names: &Option<Spanned<Vec<Spanned<String>>>>) -> Checked<Vec<usize>> {
+        let Some(spanned) = names else { return Ok((0..self.nodes.len()).collect()) };
+        if spanned.get_ref().is_empty() {
+            return refuse(spanned.span(), "nodes cannot be empty".into(), "at least one node");
+        }
+        spanned.get_ref().iter().map(|name| self.node(name)).collect()
+    }
 }
 
 /// Interprets the `[rates]` table.

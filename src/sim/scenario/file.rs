@@ -18,13 +18,25 @@ use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::quorum::tally::Level;
 
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected true, false or \"siege\"")]
+pub(super) enum Draw {
+    Any(bool),
+    Only(World),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum World {
+    Siege,
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub name: Option<String>,
-    /// True only until [`swarm`](super::swarm) has generated the values that the file omits.
-    #[serde(default)]
-    pub draw: bool,
+    /// Set only until [`swarm`](super::swarm) has generated the values that the file omits.
+    pub draw: Option<Draw>,
     pub cluster: Cluster,
     pub run: Run,
     #[serde(default)]

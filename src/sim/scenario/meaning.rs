@@ -36,7 +36,7 @@ const OFFSET_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Returns the scenario that the file describes.
 pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
-    if file.draw {
+    if file.draw.is_some_and(|draw| draw != super::file::Draw::Any(false)) {
         let message = "a file with draw = true describes a different scenario for each seed".into();
         return Err(Problem {
             message,
@@ -75,7 +75,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         swarm: swarm(&file.swarm)?,
         adversary: file.adversary.as_ref().map(adversary).transpose()?,
         unrestricted: file.run.unrestricted,
-        expect: super::expect::check(file.expect)?,
+        expect: super::expect::check(file.expect, &Stage { nodes: &nodes, duration })?,
         regression: file.regression.map(regression).transpose()?,
         nodes,
     };

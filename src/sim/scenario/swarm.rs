@@ -20,6 +20,7 @@ mod draft;
 pub mod draws;
 mod faults;
 mod members;
+mod siege;
 mod spares;
 mod storm;
 
@@ -30,17 +31,25 @@ use toml::{Table, Value};
 use self::draft::Draft;
 use crate::file::{self, Problem};
 
-/// Returns whether the scenario file contains `draw = true`, meaning that missing values are generated from the seed.
+/// The value of `draw` that selects [sieges](siege).
+const SIEGE: &str = "siege";
+
+/// Returns whether the scenario file contains `draw = true` or `draw = "siege"`, meaning that missing values are
+/// generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    text.parse::<Table>().is_ok_and(|table| table.get("draw") == Some(&Value::Boolean(true)))
+    let kinds = [Value::Boolean(true), SIEGE.into()];
+    text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
 /// Generates the scenario text for `seed` from a file with `draw = true`.
 pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut given: Table = file::read(text)?;
-    given.remove("draw");
+    let kind = given.remove("draw");
     let (has_clients, has_faults) = (given.contains_key("clients"), given.contains_key("fault"));
     let mut draft = Draft::new(seed, given);
+    if kind == Some(SIEGE.into()) {
+        return draw_siege(draft, has_clients);
+    }
     let is_storm = storm::is_storm(&draft);
     if is_storm {
         storm::draw_settings(&mut draft);
@@ -71,6 +80,23 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     Ok(draft.text())
 }
 
+fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
+    siege::draw_settings(&mut draft);
+    let duration = cluster::draw_run(&mut draft);
+    let size = cluster::draw_cluster(&mut draft);
+    if size.n < 3 || size.n > size.nodes {
+        let (message, allowed) = ("a siege needs at least three replicas".into(), "nodes >= n >= 3".into());
+        return Err(Problem { message, span: None, allowed: Some(allowed) });
+    }
+    cluster::draw_machines(&mut draft, &size);
+    clients::draw(&mut draft, duration, &size);
+    if !has_clients {
+        clients::draw_commands(&mut draft, duration);
+    }
+    siege::draw(&mut draft, duration, &size);
+    Ok(draft.text())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,6 +117,13 @@ mod tests {
                 panic!("seed {seed}: {}\n{text}", problem.render("drawn", &text));
             }
         }
+    }
+
+    #[test]
+    fn every_seed_generates_a_valid_siege_and_most_sieges_demand_service() {
+        let read = |seed| Scenario::read(&drawn("draw = 'siege'", seed), "siege").expect("a valid scenario");
+        assert!((0..100).filter(|&seed| read(seed).expect.served.is_some()).count() > 50);
+        assert!(draw("draw = 'siege'\n[cluster]\nnodes = 1", 1).is_err());
     }
 
     #[test]
@@ -153,7 +186,7 @@ mod tests {
 
     #[test]
     fn only_files_that_enable_draw_are_randomised() {
-        assert!(is_drawn("draw = true"));
+        assert!(is_drawn("draw = true") && is_drawn("draw = 'siege'"));
         assert!(!is_drawn("draw = false") && !is_drawn("[run]\ndraw = true") && !is_drawn("draw = "));
     }
 }

@@ -28,7 +28,7 @@ impl Failure {
     /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
-        let of_clients = ["availability", "throughput", "latency", "staleness", "slowdown"];
+        let of_clients = ["availability", "served", "throughput", "latency", "staleness", "slowdown"];
         of_clients
             .iter()
             .chain(&["never", "deadline", "overhead", "growth", "clocks", "cost"])

@@ -29,8 +29,9 @@ use crate::sim::world::timing::Timing;
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 14] = [
+const LIMITS: [&str; 15] = [
     "failures",
+    "served",
     "throughput",
     "latency",
     "staleness",

@@ -17,6 +17,10 @@ use crate::storage::table::TableMeta;
 /// The number of log bytes that [`Engine::shorten_log`] may leave for recovery to replay.
 const REPLAY_BYTES: u64 = 16 << 20;
 
+/// The number of scrub intervals after which the memtable is flushed even if it is small. Nothing reads a log until the
+/// next start, when the memtable is gone, so damage to the log of a quiet store would otherwise go unrepaired.
+const LOG_AGE_MAX: u32 = 16;
+
 impl Engine {
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
     /// manifest sync are in flight at a time. If a log sync can start, this function first freezes a full memtable and
@@ -29,7 +33,7 @@ impl Engine {
         }
         if self.wal.is_idle() {
             self.write_page();
-            self.freeze(self.config.memtable_bytes, disk)?;
+            self.freeze(if self.log_age < LOG_AGE_MAX { self.config.memtable_bytes } else { 0 }, disk)?;
             self.start_reclaiming(disk)?;
         }
         if self.wal.is_group_due() {

@@ -228,6 +228,7 @@ impl Engine {
     /// Schedules a scrub of the next table in the rotation. [`Engine::poll_job`] then hands out the job. Does nothing
     /// if a scrub is in progress. The interval between calls determines how long damage can go undetected.
     pub fn scrub(&mut self) {
+        self.log_age = self.log_age.saturating_add(u32::from(!self.active.is_empty()));
         if self.scrub.is_none() {
             let by_number = |table: &&Arc<TableMeta>| table.number;
             let is_left =

@@ -206,7 +206,6 @@ impl Questions {
     ) -> Option<(Question, Learned)> {
         let question = self.0.get_mut(&op)?;
         let at = question.waits_for.iter().position(|&asked| asked == node)?;
-        question.waits_for.remove(at);
         ctx.responses.reads.note(node, question.started, ctx.now.mono);
         // The answer confirms that the replica knows of no later incarnation of this node; otherwise, the replica would
         // have ignored the request.
@@ -214,8 +213,13 @@ impl Questions {
         // A replica that replies with hints has a different layout and has not read its own copy of the key.
         let is_replica =
             ctx.placement.is_some_and(|placement| placement.owns(node, slot_of(&question.request.key)));
+        let is_unaware = is_replica && matches!(held, Held::Hints(_));
+        // The quorum may need that replica, so it is asked again once it has had time to learn the layout.
+        if !is_unaware || question.quorum.is_none() {
+            question.waits_for.remove(at);
+        }
         let is_merged = match held {
-            Held::Hints(_) if is_replica => false,
+            _ if is_unaware => false,
             Held::Siblings(held) | Held::Hints(held) => {
                 replica.merge(&question.request.key, held, ctx).is_ok()
             }

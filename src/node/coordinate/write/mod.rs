@@ -32,6 +32,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
@@ -44,7 +45,6 @@ use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::responses::Absence;
-use crate::quorum::need::Knob;
 use crate::quorum::write::{Ack, Proof, WriteTally};
 use crate::ring::preference::next_stand_in;
 use crate::ring::token::slot_of;
@@ -182,33 +182,43 @@ impl Writes {
         }
     }
 
-    /// Resumes a write that was waiting for answers from the other replicas.
-    fn resume(&mut self, (question, learned): (Question, Learned), replica: &mut Replica, ctx: &mut Context) {
-        let Question { asker, request, mut consistency, zone, deadline, .. } = question;
-        let Some(placement) = ctx.placement else {
-            return answer(asker, Outcome::Rejected(Rejection::Forming), ctx);
-        };
-        if ctx.now.mono >= deadline {
+    /// Resumes a write that was waiting for answers from the other replicas. Returns a client's write if its slot has
+    /// moved to other nodes in the meantime. A peer that forwarded a write tries again by itself.
+    fn resume(
+        &mut self,
+        (question, learned): (Question, Learned),
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<HandedBack> {
+        let Question { asker, mut request, mut consistency, zone, deadline, .. } = question;
+        consistency.timeout = deadline.since(ctx.now.mono);
+        let slot = slot_of(&request.key);
+        let placement = ctx.placement;
+        let begun = match placement {
+            None => Err(Rejection::Forming),
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
-            let rejection = if let Learned::TooLittle(why) = learned { why } else { Rejection::Overloaded };
-            return answer(asker, Outcome::Rejected(rejection), ctx);
-        }
-        if replica.is_backlogged(ctx.me(), ctx) {
+            Some(_) if ctx.now.mono >= deadline => {
+                Err(if let Learned::TooLittle(why) = learned { why } else { Rejection::Overloaded })
+            }
+            Some(placement) if !placement.owns(ctx.me(), slot) => {
+                if !matches!(asker, Asker::Peer { .. }) {
+                    request.options.timeout = Some(consistency.timeout);
+                    return Some(HandedBack { asker, way: Way::default(), zone, request });
+                }
+                Err(Rejection::NO_COORDINATOR)
+            }
             // A query does not count towards the backlog. The replicas would refuse the write after it had been stored
             // here, and its outcome would be unknown.
-            return answer(asker, Outcome::Rejected(Rejection::Overloaded), ctx);
-        }
-        consistency.timeout = deadline.since(ctx.now.mono);
-        let route = Route { placement, slot: slot_of(&request.key), zone: &zone };
-        if !placement.owns(ctx.me(), route.slot) {
-            // The slot has moved to other nodes in the meantime.
-            let rejection = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
-            return answer(asker, Outcome::Rejected(rejection), ctx);
-        }
-        let begun = self.begin_if_sure(asker, &route, &request, &consistency, Some(learned), replica, ctx);
+            Some(_) if replica.is_backlogged(ctx.me(), ctx) => Err(Rejection::Overloaded),
+            Some(placement) => {
+                let route = Route { placement, slot, zone: &zone };
+                self.begin_if_sure(asker, &route, &request, &consistency, Some(learned), replica, ctx)
+            }
+        };
         if let Err(rejection) = begun {
             answer(asker, Outcome::Rejected(rejection), ctx);
         }
+        None
     }
 
     /// Starts tracking a write that already has a dot, and sends it to the other nodes.
@@ -414,7 +424,7 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Handles the data or hints that a node returned for a write's key.
+    /// Handles the data or hints that a node returned for a write's key. Returns the write if it must be routed again.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -422,27 +432,34 @@ impl Writes {
         held: &Held,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) {
+    ) -> Option<HandedBack> {
         if self.questions.has(op) {
-            let ended = self.questions.on_fetched(op, node, held, replica, ctx);
-            return ended.into_iter().for_each(|ended| self.resume(ended, replica, ctx));
+            let ended = self.questions.on_fetched(op, node, held, replica, ctx)?;
+            return self.resume(ended, replica, ctx);
         }
-        let Some(write) = self.open.get_mut(&op) else { return ctx.fact(Fact::FetchLate) };
+        let Some(write) = self.open.get_mut(&op) else {
+            ctx.fact(Fact::FetchLate);
+            return None;
+        };
         write.keepers.retain(|&keeper| keeper != node);
         if let Held::Siblings(hints) | Held::Hints(hints) = held {
             let beside = hints.beside(&write.siblings);
             write.note_beside(beside.as_ref());
         }
         self.advance(op, replica, ctx);
+        None
+    }
+
+    /// Handles a query that is taking longer than usual. Returns the write if it must be routed again.
+    pub fn hurry_query(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) -> Option<HandedBack> {
+        let ended = self.questions.hurry(op, ctx)?;
+        self.resume(ended, replica, ctx)
     }
 
     /// Stops waiting for nodes that have not responded in time. If this leaves too few nodes to meet W, asks other
     /// nodes to keep hints. Also resends the write to the replicas that have not responded, in case a frame was lost. A
     /// replica that already has the write simply acknowledges it again.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
-        if let Some(ended) = self.questions.hurry(op, ctx) {
-            return self.resume(ended, replica, ctx);
-        }
         let Some(write) = self.open.get_mut(&op).filter(|write| !write.replied) else { return };
         if write.is_held_back {
             write.late = ctx.wait(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
@@ -545,7 +562,8 @@ impl Writes {
     /// Times out a write and keeps a hint for each replica that has not acknowledged it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
-            return self.resume(ended, replica, ctx);
+            let late = self.resume(ended, replica, ctx);
+            return debug_assert!(late.is_none(), "a write is not routed again after its deadline");
         }
         let Some(mut write) = self.open.remove(&op) else { return };
         ctx.fact(Fact::WriteExpired);

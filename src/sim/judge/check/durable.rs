@@ -96,6 +96,9 @@ fn check_key(
     // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
     // examines the values of edited keys.
     let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_relative());
+    // A node deletes an expired value by itself. If it missed a client's delete, its tombstone replaces that one.
+    let has_expired = writes.iter().any(|write| write.lifetime.is_some())
+        && held.versions().iter().any(|version| version.value.is_none());
     for &write in &writes {
         let End::Written { dot, .. } = write.result else { continue };
         acknowledged += 1;
@@ -103,13 +106,13 @@ fn check_key(
         if other.is_some_and(|other| write.request.is_none() || other.request != write.request) {
             judge(write, TWICE, &|| format!("another write has the same dot {dot}"));
         }
-        let is_swept = write.put().is_none() && dot.series() < held.clock().floor();
+        let is_cleared = write.put().is_none() && (dot.series() < held.clock().floor() || has_expired);
         if !held.clock().covers(dot) {
             if hinted.iter().any(|clock| clock.covers(dot)) {
                 continue;
             }
             judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
-        } else if !held.holds(dot) && !replaces_all && !is_swept && write.lifetime.is_none() {
+        } else if !held.holds(dot) && !replaces_all && !is_cleared && write.lifetime.is_none() {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes));
             if !known.to_another(dot) && !known.by_another_try(cluster, write, operations) {
                 let why = || format!("lost; it was not replaced by any write that could have seen {dot}");

@@ -109,7 +109,7 @@ fn levels(draws: &mut Stream, size: &Size) -> Table {
 
 /// Returns whether a client group's setting overrides one of the cluster's consistency levels. A group's `timeout` is
 /// the client's own patience, not the knob of the same name.
-fn is_level(key: &str) -> bool {
+pub fn is_level(key: &str) -> bool {
     key != "timeout" && Options::NAMES.contains(&key)
 }
 

@@ -1,0 +1,212 @@
+//! Chooses the coordinator of a forwarded write.
+//!
+//! A forwarded write depends on one node, so a poor choice makes its outcome unknown even though a quorum is available.
+//! The sender knows only its own link to each replica, and a replica knows only its own links to the others. Both
+//! therefore have a say: the sender avoids replicas that are silent or overdue, and a replica hands the write back if
+//! too many of the other replicas are overdue.
+//!
+//! Most requests can safely double as probes, because they also go to other nodes. A forwarded write cannot, so a node
+//! that has been avoided is probed with a `Fetch`.
+
+use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
+use crate::base::limits::PerReplica;
+use crate::node::consistency::Consistency;
+use crate::node::context::Context;
+use crate::node::coordinate::route::{Route, all_write_demands};
+use crate::node::fact::Fact;
+use crate::node::message::Message;
+use crate::node::replica::Replica;
+use crate::node::request::Rejection;
+use crate::quorum::need::shortfall;
+use crate::ring::preference;
+
+/// Returns the first other replica, in preference order, that has not gone silent. If all have gone silent, falls back
+/// to the first replica that is due for a retry or, failing that, the first usable one. Replicas that lag or are
+/// overdue come last, followed only by those that have been `tried`.
+pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> Option<NodeId> {
+    let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
+    let others = order.iter().copied().filter(|&node| node != ctx.me() && ctx.usable(node));
+    let mut usable: PerReplica<NodeId> = others.collect();
+    let first = usable.first().copied();
+    let overdue = probe_overdue(&usable, key, ctx);
+    // Replicas that have only just been assigned the slot would only forward the write again.
+    usable.sort_by_key(|&node| {
+        let gains = route.placement.gains(node, route.slot);
+        (tried.contains(&node), overdue.contains(&node), gains, ctx.responses.lag(node, ctx.now.mono))
+    });
+    ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
+    let &nearest = usable.first()?;
+    let responding = usable.iter().copied().find(|&node| ctx.responds(node)).unwrap_or(nearest);
+    let chosen = first_without_doubt(&usable, key, ctx).unwrap_or(responding);
+    ctx.out.facts.extend((chosen != nearest).then_some(Fact::SilentAvoided));
+    Some(chosen)
+}
+
+/// Returns the key's *home* for a write, unless it is this node. The home is the first replica that responds, so all
+/// nodes usually choose the same one.
+pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> Option<NodeId> {
+    let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
+    let overdue = probe_overdue(&replicas, key, ctx);
+    // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
+    let is_ordinary = !route.placement.is_strong(key);
+    replicas.sort_by_key(|&node| {
+        let is_fetching = is_ordinary && ctx.view.standing(node).transfer.is_some();
+        (
+            tried.contains(&node),
+            overdue.contains(&node),
+            is_fetching,
+            ctx.responses.is_swamped(node, ctx.now.mono),
+        )
+    });
+    first_without_doubt(&replicas, key, ctx).filter(|&home| home != ctx.me())
+}
+
+/// Returns an error if this node should hand a forwarded write back, because the write needs a replica that is overdue
+/// or because this node's disk hangs. With such a disk, the node could not follow a layout change.
+pub fn hand_back(
+    route: &Route,
+    key: &Bytes,
+    consistency: &Consistency,
+    replica: &Replica,
+    ctx: &mut Context,
+) -> Result<(), Rejection> {
+    if replica.sync_wait(ctx.now.mono) > ctx.config.consistency.timeout {
+        return Err(Rejection::NO_COORDINATOR);
+    }
+    let overdue = probe_overdue(route.placement.replicas(route.slot), key, ctx);
+    if overdue.is_empty() {
+        return Ok(());
+    }
+    let prompt = route.replicas().mask(|node| ctx.usable(node) && !overdue.contains(&node));
+    let Some(short) = shortfall(&all_write_demands(route, consistency)?, |_| prompt) else { return Ok(()) };
+    ctx.fact(Fact::CoordinatorCutOff);
+    Err(Rejection::unavailable(short))
+}
+
+/// Returns the usable `nodes` that are overdue, and probes each of them once per gossip round.
+fn probe_overdue(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> PerReplica<NodeId> {
+    let is_overdue = |&node: &NodeId| ctx.is_overdue(node) && ctx.usable(node);
+    let overdue: PerReplica<NodeId> = nodes.iter().copied().filter(is_overdue).collect();
+    for &node in &overdue {
+        if ctx.responses.probed(node).is_none_or(|sent| ctx.now.mono.since(sent) >= ctx.config.gossip_every) {
+            probe(node, key, ctx);
+        }
+    }
+    overdue
+}
+
+/// Returns the first usable node, skipping any that went silent and have not responded since.
+fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Option<NodeId> {
+    for &node in nodes {
+        if ctx.usable(node) && !ctx.is_in_doubt(node) {
+            return Some(node);
+        }
+        if ctx.responds(node) {
+            ctx.note_absent(node, ctx.now.mono);
+            probe(node, key, ctx);
+        }
+    }
+    None
+}
+
+/// Sends a probe, unless this step has already sent one.
+fn probe(node: NodeId, key: &Bytes, ctx: &mut Context) {
+    if ctx.responses.probed(node) != Some(ctx.now.mono) {
+        let op = ctx.begin_question();
+        ctx.responses.note_probe(node, op, ctx.now.mono);
+        ctx.send(node, Message::Fetch { op, key: key.clone(), digest: true });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{Generation, Zone};
+    use crate::base::time::Duration;
+    use crate::node::testing::Bench;
+    use crate::ring::token::slot_of;
+
+    fn recipient(bench: &mut Bench, key: &Bytes) -> NodeId {
+        bench.act(|_, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
+            nearest(&route, key, &[], ctx).expect("a replica is usable")
+        })
+    }
+
+    #[test]
+    fn a_write_is_not_forwarded_to_a_lagging_replica() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(false);
+        let (nearest, started) = (recipient(&mut bench, &key), bench.now.mono);
+        (0..100).for_each(|_| bench.shared.responses.writes.note(nearest, started, started));
+        assert_eq!(recipient(&mut bench, &key), nearest);
+        bench.pass(Duration::from_secs(1));
+        bench.shared.responses.writes.note(nearest, started, bench.now.mono);
+        assert_ne!(recipient(&mut bench, &key), nearest);
+        assert!(bench.out.facts.contains(&Fact::LaggingAvoided));
+    }
+
+    /// If forwarded writes served as probes, a write would be lost whenever the probed node had just died.
+    #[test]
+    fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(false);
+        let choose = |bench: &mut Bench| recipient(bench, &key);
+        let nearest = choose(&mut bench);
+        bench.act(|_, ctx| ctx.note_closed(nearest));
+        let second = choose(&mut bench);
+        assert!(second != nearest && bench.sent().is_empty());
+
+        bench.pass(bench.shared.config.suspect_after);
+        assert_eq!(choose(&mut bench), second);
+        let sent = bench.sent();
+        assert!(matches!(sent[..], [(node, Message::Fetch { digest: true, .. })] if node == nearest));
+        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "only one probe should be sent");
+        bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
+        assert_eq!(choose(&mut bench), nearest);
+    }
+
+    fn hands_back(bench: &mut Bench, key: &Bytes) -> bool {
+        bench.act(|replica, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
+            hand_back(&route, key, &Consistency::default(), replica, ctx).is_err()
+        })
+    }
+
+    #[test]
+    fn a_replica_hands_writes_back_until_a_quorum_responds_promptly() {
+        let mut bench = Bench::new(3);
+        let (key, started) = (bench.key(true), bench.now.mono);
+        let others = bench.others(&key);
+        bench.pass(Duration::from_secs(1));
+        bench.shared.responses.writes.note_timeout(others[0], started, bench.now.mono);
+        assert!(!hands_back(&mut bench, &key), "the other replica should be enough");
+        bench.shared.responses.reads.note(others[1], started, bench.now.mono);
+        assert!(hands_back(&mut bench, &key) && hands_back(&mut bench, &key));
+        let sent = bench.sent();
+        let [(node, Message::Fetch { op, .. }), _] = sent[..] else { panic!("one probe each: {sent:?}") };
+        bench.pass(Duration::from_secs(1));
+        assert!(bench.shared.responses.end_probe(node, op, bench.now.mono));
+        assert!(hands_back(&mut bench, &key), "a late response should not count");
+        let sent = bench.sent();
+        let [(node, Message::Fetch { op, .. }), _] = sent[..] else {
+            panic!("one more probe each: {sent:?}")
+        };
+        bench.pass(Duration::from_millis(1));
+        assert!(bench.shared.responses.end_probe(node, op, bench.now.mono));
+        assert!(!hands_back(&mut bench, &key));
+    }
+
+    #[test]
+    fn a_write_is_not_forwarded_to_a_replica_whose_last_request_timed_out_long_ago() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(false);
+        let (nearest, started) = (recipient(&mut bench, &key), bench.now.mono);
+        bench.shared.responses.reads.note_timeout(nearest, started, started);
+        bench.pass(Duration::from_secs(3));
+        assert_ne!(recipient(&mut bench, &key), nearest);
+    }
+}

@@ -1,0 +1,68 @@
+//! Guards against the writes of a node that a [sweep](crate::node::repair::tombstones) has left out.
+//!
+//! A sweep does not wait for a former member that is down. If that node returns, it may still have open writes and
+//! hints from a swept series, and the replicas treat those writes as deleted. This loss is the price of removing a node
+//! that is down, but it must not spread:
+//!
+//! - No node may acknowledge such a write while a client is waiting for it. Once the sender has finished its earlier
+//!   operations, it may deliver its hints as usual.
+//! - No node may record the write's request. The write would appear to have been replaced, and a replica would then
+//!   drop a retry of the same request too.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+use crate::base::id::NodeId;
+use crate::causal::siblings::Siblings;
+use crate::member::gossip::SweepProgress;
+use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::message::{Message, NO_REPLY};
+use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+
+/// Returns the message as this node should handle it, or replies with a refusal and returns `None`. `sweep` is this
+/// node's progress.
+pub fn screen(
+    from: NodeId,
+    mut message: Message,
+    sweep: SweepProgress,
+    ctx: &mut Context,
+) -> Option<Message> {
+    let is_write = matches!(message, Message::Store { .. } | Message::Hint { .. } | Message::Register { .. });
+    if !is_write || from == ctx.me() || ctx.placement.is_none_or(|placement| placement.member(from).is_some())
+    {
+        return Some(message);
+    }
+    if ctx.view.standing(from).sweep.numbered < sweep.delivered
+        && let Some((siblings, refusal)) = refusal(&message)
+        && siblings.has_write_before(from, sweep.delivered)
+    {
+        ctx.fact(Fact::LeftOutRefused);
+        ctx.send(from, refusal);
+        return None;
+    }
+    if let Message::Store { siblings, .. } | Message::Hint { siblings, .. } = &mut message {
+        // A write that arrives before the comparison still reaches every replica, and needs its record.
+        Arc::make_mut(siblings).forget_requests(from, sweep.compared);
+    }
+    Some(message)
+}
+
+/// Returns the data that `message` asks this node to acknowledge, and the reply that refuses it.
+fn refusal(message: &Message) -> Option<(&Siblings, Message)> {
+    match *message {
+        Message::Store { op, ref siblings, .. } if op != NO_REPLY => {
+            Some((siblings, Message::Stored { op, ack: None, beside: None }))
+        }
+        Message::Hint { op, ref siblings, .. } => {
+            Some((siblings, Message::Hinted { op, durable: false, beside: None }))
+        }
+        Message::Register { op, ref ask, .. } => match &**ask {
+            RegisterAsk::Accept(state) => {
+                Some((state, Message::Registered { op, answer: Box::new(RegisterAnswer::Unable) }))
+            }
+            RegisterAsk::Look | RegisterAsk::Promise(_) => None,
+        },
+        _ => None,
+    }
+}
