@@ -94,7 +94,9 @@ impl Pace {
     pub fn note_timeout(&mut self, node: NodeId, started: Instant, now: Instant) {
         let pace = self.nodes.entry(node).or_default();
         pace.latest = Some(Wait { ended: now, took: now.since(started), is_answered: false });
-        pace.punctuality.unanswered = pace.punctuality.unanswered.max(Some(started));
+        // A client may have chosen a timeout that no node can meet.
+        let missed = Some(started).filter(|_| now.since(started) > PATIENCE_MAX);
+        pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
     }
 
     pub fn punctuality(&self, node: NodeId) -> Punctuality {

@@ -205,8 +205,14 @@ mod tests {
         let mut bench = Bench::new(5);
         let key = bench.key(false);
         let (nearest, started) = (recipient(&mut bench, &key), bench.now.mono);
-        bench.shared.responses.reads.note_timeout(nearest, started, started);
-        bench.pass(Duration::from_secs(3));
-        assert_ne!(recipient(&mut bench, &key), nearest);
+        bench.pass(Duration::from_secs(5));
+        for (millis, is_avoided) in [(1, false), (1_000, true)] {
+            bench.shared.responses.reads.note_timeout(
+                nearest,
+                started,
+                started + Duration::from_millis(millis),
+            );
+            assert_eq!(recipient(&mut bench, &key) != nearest, is_avoided, "a timeout of {millis} ms");
+        }
     }
 }

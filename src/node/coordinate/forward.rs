@@ -4,7 +4,7 @@
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
-//! value that had since been overwritten. Because there is no failover, the write's outcome is unknown if the chosen
+//! value that had since been overwritten. Without such a failover, the write's outcome is unknown if the chosen
 //! replica does not reply in time. A replica remembers the forwarded writes it has received so that it can resend its
 //! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write
 //! therefore also carries the target replica's generation, so that a restarted replica does not coordinate the write
