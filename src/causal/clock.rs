@@ -404,4 +404,18 @@ mod tests {
         assert_eq!(client.ahead_of(&Clock::EMPTY, dot(1).actor), Some(dot(100)));
         assert_eq!(client.ahead_of(&before, dot(1).actor), None);
     }
+
+    /// A sweep would rewrite such a key again and again without shortening its clock.
+    #[test]
+    fn entries_that_no_floor_can_replace_do_not_make_a_clock_long() {
+        let of = |count: usize, change: fn(Dot) -> Dot| {
+            let mut clock = Clock::EMPTY;
+            let dots =
+                (0..count as u32).map(|epoch| Dot { actor: Actor { node: NodeId(1), epoch }, counter: 1 });
+            dots.for_each(|dot| clock.record(change(dot)));
+            clock.is_long()
+        };
+        assert!(of(SHORT_MAX + 1, |dot| dot) && !of(SHORT_MAX, |dot| dot));
+        assert!(!of(SHORT_MAX + 1, Dot::renumbered));
+    }
 }

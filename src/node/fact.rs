@@ -132,8 +132,12 @@ facts! {
     /// A frame was rejected because its sender's generation was stale.
     StaleFrame = "stale_frame",
     /// A forwarded write was addressed to an earlier incarnation of this node, which might already have coordinated the
-    /// write, or the write arrived just after the node had been suspended for longer than the write's timeout.
+    /// write.
     StaleForward = "stale_forward",
+    /// A forwarded write may have arrived after its deadline, so the recipient did not coordinate it.
+    ForwardQuestioned = "forward_questioned",
+    /// A node confirmed that it was still waiting for a forwarded write that had seemed late to the recipient.
+    ForwardConfirmed = "forward_confirmed",
     /// A node ignored gossip about a stale generation of a member.
     StaleGeneration = "stale_generation",
     /// A node discovered that it had lost one of its own writes, so it switched to a new actor.

@@ -676,4 +676,13 @@ mod tests {
             assert!(to.iter().all(|&to| placement.keeps(to, slot_of(&key))), "{target}: {to:?}");
         }
     }
+
+    /// Any one of the replicas may have the write already.
+    #[test]
+    fn a_hint_without_a_successor_goes_to_every_replica() {
+        let mut bench = Bench::new(5);
+        let (key, placement) = (bench.key(false), bench.placement.clone());
+        let to = bench.act(|_, ctx| heirs(NodeId(77), &key, &placement, ctx)).expect("all nodes are up");
+        assert_eq!(to.to_vec(), bench.others(&key));
+    }
 }

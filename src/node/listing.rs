@@ -103,3 +103,23 @@ impl KeyPage {
             && self.next.as_ref().is_none_or(|(slot, key)| slot.0 < SLOTS && key.len() <= KEY_MAX)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+
+    /// A listing resumes after a key by appending a zero byte to it.
+    #[test]
+    fn a_range_can_begin_just_after_the_longest_key() {
+        let is_valid = |len: usize, to: u16, max: u16| {
+            ListRange { from: (Slot(0), Bytes::new(&vec![0; len])), to: Slot(to), max }.is_valid()
+        };
+        assert!(is_valid(KEY_MAX + 1, SLOTS, PAGE_MAX) && is_valid(0, 1, 1));
+        for (len, to, max) in
+            [(KEY_MAX + 2, 1, 1), (0, 0, 1), (0, SLOTS + 1, 1), (0, 1, 0), (0, 1, PAGE_MAX + 1)]
+        {
+            assert!(!is_valid(len, to, max), "{len} bytes, slots below {to}, {max} keys");
+        }
+    }
+}

@@ -64,18 +64,11 @@ impl Mechanisms {
         let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
         let from = sender.node;
         match message {
-            Message::Forward { op, life, .. }
-                if life != ctx.identity.generation && Some(life) != ctx.arrivals.previous =>
-            {
-                // An earlier life may already have coordinated this write. If the current life coordinated it too, one
-                // write would become two, and the second could undo later writes. The outcome is therefore reported as
-                // unknown.
-                ctx.fact(Fact::StaleForward);
-                ctx.send(from, Message::Forwarded { op, outcome: None });
+            Message::Forward(forwarding) => coordinator.on_forward(sender, *forwarding, None, replica, ctx),
+            Message::ForwardUntil(forwarding, deadline) => {
+                coordinator.on_forward(sender, *forwarding, Some(deadline), replica, ctx);
             }
-            Message::Forward { op, life: _, hops, zone, request } => {
-                coordinator.on_forward((sender, op), hops, &zone, *request, replica, ctx);
-            }
+            Message::DeadlineWanted { op, asked } => coordinator.forwards.confirm(op, from, asked, ctx),
             Message::Forwarded { op, outcome } if from == ctx.me() && expiry.began(op) => {
                 let delete = expiry.on_outcome(op, outcome.map(|outcome| *outcome), replica, ctx);
                 delete.into_iter().for_each(|(op, delete)| self.act_alone(op, delete, ctx));
@@ -187,14 +180,7 @@ impl Mechanisms {
     /// request to itself. The request is never passed on, because another node would treat it as a client's.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
-        self.coordinator.begin(
-            asker,
-            Way { hops: HOPS_MAX, ..Way::default() },
-            &zone,
-            request,
-            &mut self.replica,
-            ctx,
-        );
+        self.coordinator.begin(asker, Way::forwarded(HOPS_MAX), &zone, request, &mut self.replica, ctx);
     }
 
     /// Performs this node's next step in the sweep of deleted keys.

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
-use crate::base::id::{Generation, NodeId, OpId, Zone};
+use crate::base::id::{NodeId, OpId};
 use crate::base::limits::{KEY_MAX, SIBLINGS_BYTES_MAX, VALUE_MAX};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
@@ -14,6 +14,7 @@ use crate::member::gossip::Gossip;
 use crate::member::notices::Notices;
 use crate::node::cluster::decision::Decision;
 use crate::node::cluster::testimony::{self, Testimony};
+use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
 use crate::node::listing::{KeyPage, ListRange};
 use crate::node::request::{Command, Outcome, Request};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
@@ -35,18 +36,9 @@ pub enum Message {
     Layouts(Box<History>),
     /// A step in reaching consensus on the next layout.
     Decision(Box<Decision>),
-    /// "You are a replica of this key: coordinate this write for me." The message is valid only for the recipient's
-    /// generation `life`, because a later generation cannot tell which writes have already been coordinated. `hops` is
-    /// the number of times the write has been forwarded; the count is capped so that nodes with different layouts
-    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted, and counts
-    /// as the local zone for `local-quorum`.
-    Forward {
-        op: OpId,
-        life: Generation,
-        hops: u8,
-        zone: Zone,
-        request: Box<Request>,
-    },
+    /// A request for the recipient to coordinate. It has no deadline, so it goes only to a peer that is not known to
+    /// support `ForwardUntil`.
+    Forward(Box<Forwarding>),
     /// The outcome of a forwarded write, or `None` if the write was addressed to an earlier generation of the replica.
     /// In that case, the replica cannot tell whether that generation coordinated the write.
     Forwarded {
@@ -120,6 +112,13 @@ pub enum Message {
     Notices(Notices),
     /// Gossip with testimony about the logs of its sender and its recipient.
     Attested(Box<Gossip>, Testimony),
+    /// A request for the recipient to coordinate, unless it arrives after the deadline.
+    ForwardUntil(Box<Forwarding>, Deadline),
+    /// "This forwarded write may be late. If you are still waiting, send it again with a deadline by my clock."
+    DeadlineWanted {
+        op: OpId,
+        asked: ClockReading,
+    },
 }
 
 /// The data that one node holds for a key.
@@ -147,7 +146,19 @@ impl Message {
     /// Returns the protocol version that introduced this kind of message, or `None` if the message is older than
     /// version 18. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
-        matches!(self, Message::Notices(_) | Message::Attested(..)).then_some(testimony::SINCE)
+        match self {
+            Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
+            Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
+            _ => None,
+        }
+    }
+
+    /// Returns the request that the message asks its recipient to coordinate, if any.
+    pub fn forwarding(&self) -> Option<&Forwarding> {
+        match self {
+            Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => Some(forwarding),
+            _ => None,
+        }
     }
 
     /// Returns whether the message is a response to a request from its recipient.
@@ -155,6 +166,7 @@ impl Message {
         matches!(
             self,
             Message::Forwarded { .. }
+                | Message::DeadlineWanted { .. }
                 | Message::Stored { .. }
                 | Message::Hinted { .. }
                 | Message::Fetched { .. }
@@ -181,7 +193,9 @@ impl Message {
             Message::Notices(notices) => notices.is_valid(),
             Message::Layouts(history) => history.is_valid(),
             Message::Decision(decision) => decision.is_valid(),
-            Message::Forward { zone, request, .. } => zone.0.is_valid() && request_is_valid(request),
+            Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {
+                forwarding.zone.0.is_valid() && request_is_valid(&forwarding.request)
+            }
             Message::Store { key, siblings, .. } | Message::Hint { key, siblings, .. } => {
                 key_is_valid(key) && siblings.is_valid()
             }
@@ -205,6 +219,7 @@ impl Message {
             Message::LayoutWanted
             | Message::Stopping
             | Message::Fetched { held: Held::Digest(_) | Held::Refused, .. }
+            | Message::DeadlineWanted { .. }
             | Message::Forwarded { .. } => true,
         }
     }

@@ -29,6 +29,7 @@ pub mod dissolve;
 pub mod duplicate;
 pub mod expiry;
 pub mod fact;
+pub mod forwarding;
 pub mod hints;
 pub mod identity;
 pub mod input;

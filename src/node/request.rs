@@ -239,6 +239,9 @@ pub enum Rejection {
     DiskFull,
     /// The command works only on registers.
     NotRegister,
+    /// The node has just resumed after a suspension, so the request may be very old. Only a node's own clients receive
+    /// this rejection.
+    Resumed,
 }
 
 impl Rejection {
@@ -327,6 +330,9 @@ impl fmt::Display for Rejection {
             }
             Rejection::Rebuilding => {
                 f.write_str("this node is still fetching the key's data; try again, or try another node")
+            }
+            Rejection::Resumed => {
+                f.write_str("this node has just resumed after a suspension; try again, or try another node")
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
             Rejection::DiskFull => {

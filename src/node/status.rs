@@ -234,7 +234,7 @@ impl Look<'_> {
 
     /// Returns whether the cluster has reached its limit of layouts in force, which blocks every further change.
     pub fn has_no_room(self) -> bool {
-        self.placement().is_some_and(|placement| !plan::has_room(placement.history(), self.cluster.view()))
+        self.placement().is_some_and(|placement| placement.history().room() == 0)
     }
 
     /// Returns whether this node has voted for a layout that cannot take effect until the older layouts are retired,

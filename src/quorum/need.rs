@@ -111,6 +111,11 @@ impl Replicas {
         self.nodes.iter().filter(|&&node| holds(node)).fold(0, |mask, &node| mask | self.bit(node))
     }
 
+    /// Counts the replicas for which `holds` returns true in each replica set, and returns the smallest count.
+    pub fn count(&self, holds: impl Fn(NodeId) -> bool) -> u8 {
+        self.fewest(self.mask(holds))
+    }
+
     /// Counts how many of the `nodes` are in each replica set and returns the smallest count.
     pub(super) fn fewest(&self, nodes: Mask) -> u8 {
         self.sets.iter().map(|&set| (nodes & set).count_ones() as u8).min().unwrap_or(0)

@@ -270,8 +270,9 @@ mod tests {
         assert_eq!(new(3, vec![member(1, sum as u16)]), Err(LayoutError::TooMuchCapacity(sum)));
         let shared = vec![member(1, 1), Member { seat: NodeId(1), ..member(2, 1) }];
         assert_eq!(new(3, shared), Err(LayoutError::SharedSeat(NodeId(1))));
-        let long = Member { site: Zone("z".repeat(NAME_MAX + 1).into()).into(), ..member(1, 1) };
-        assert_eq!(new(3, vec![long]), Err(LayoutError::LongZone(NodeId(1))));
+        let in_zone = |len| vec![Member { site: Zone("z".repeat(len).into()).into(), ..member(1, 1) }];
+        assert_eq!(new(3, in_zone(NAME_MAX)), Ok(()));
+        assert_eq!(new(3, in_zone(NAME_MAX + 1)), Err(LayoutError::LongZone(NodeId(1))));
     }
 
     #[test]

@@ -160,7 +160,7 @@ fn no_write_is_forwarded_to_a_node_that_is_about_to_stop() {
         for key in table.fill(30, "v") {
             table.put(1, &format!("strong:{key}"), "v");
         }
-        table.delivered.iter().any(|(_, to, message)| *to == 2 && matches!(message, Message::Forward { .. }))
+        table.delivered.iter().any(|(_, to, message)| *to == 2 && message.forwarding().is_some())
     };
     table.step(2, Input::Stopping);
     table.deliver();
@@ -292,16 +292,9 @@ fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost
         table.advance(A_WHILE);
     }
     let in_force = |table: &Table| table.nodes[&1].look().placement().map(|it| it.history().layouts().len());
-    table.old_builds.insert(3);
     for successor in [14, 24, 34] {
         let config = table.crash(4);
         start_empty(&mut table, 4, successor, config);
-        if successor == 24 {
-            assert_eq!(in_force(&table), Some(4), "the previous version cannot handle a fifth layout");
-            assert!(table.nodes[&1].look().has_no_room());
-            table.old_builds.clear();
-            table.advance(A_WHILE);
-        }
     }
     start_empty(&mut table, 5, 15, dead);
     assert_eq!((in_force(&table), table.nodes[&1].look().has_no_room()), (Some(6), true));

@@ -7,6 +7,7 @@ use kvsim::causal::clock::Clock;
 use kvsim::causal::context;
 use kvsim::causal::dot::Dot;
 use kvsim::causal::siblings::Siblings;
+use kvsim::node::forwarding::Forwarding;
 use kvsim::node::message::{Held, Message};
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::node::wire;
@@ -77,6 +78,7 @@ const RANDOM: usize = 6;
 /// The size of a write's options: one byte each for W, PW and DW, one byte for `zones` and `sloppy` together, and two
 /// bytes for the timeout in milliseconds.
 const WISHES: usize = 6;
+const DEADLINE: usize = 5;
 /// The size of the counts in a write's reply: acknowledgements, durable acknowledgements and hints (at most seven
 /// each), plus the number of rounds.
 const TALLY: usize = 2;
@@ -139,8 +141,9 @@ fn least_body(message: &Message) -> usize {
         Message::Fetched { held: Held::Siblings(held), .. } => siblings(held),
         Message::Store { key, siblings: news, .. } => text(key) + siblings(news),
         Message::Stored { .. } => 0,
-        Message::Forward { life, request, .. } => {
-            number(life.count.into()) + number(life.chance.into()) + least_forward(request)
+        Message::ForwardUntil(forwarding, _) => {
+            let Forwarding { life, request, .. } = &**forwarding;
+            number(life.count.into()) + number(life.chance.into()) + least_forward(request) + DEADLINE
         }
         Message::Forwarded { outcome: Some(outcome), .. } => match &**outcome {
             Outcome::Written { dot: name, context, .. } => {
@@ -170,7 +173,7 @@ fn is_of_an_operation(message: &Message) -> bool {
 fn carries_the_value(message: &Message) -> bool {
     match message {
         Message::Store { siblings, .. } | Message::Hint { siblings, .. } => siblings.value_bytes() > 0,
-        Message::Forward { request, .. } => matches!(request.command, Command::Put { .. }),
+        Message::ForwardUntil(forwarding, _) => matches!(forwarding.request.command, Command::Put { .. }),
         Message::Forwarded { outcome, .. } => matches!(outcome.as_deref(), Some(Outcome::Found { .. })),
         Message::Fetched { held, .. } => matches!(held, Held::Siblings(_)),
         _ => false,

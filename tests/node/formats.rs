@@ -69,7 +69,7 @@ fn files_from_each_supported_version_are_readable() {
         let members = status.members.iter().filter(|member| member.slots.is_some()).count();
         assert_eq!((status.node.0, members, status.damaged_tables), (1, 3, 0), "{ADVICE}");
         assert!(status.hints > 0 && node.look().floor() > 0, "{ADVICE}");
-        assert_eq!(facts.contains(&Fact::TreesLoaded), version > 18, "{ADVICE}");
+        assert!(facts.contains(&Fact::TreesLoaded), "{ADVICE}");
 
         let mut stored = |key: &str| node.store().load(key.as_bytes(), &mut disk).expect(ADVICE);
         for (key, expected) in [

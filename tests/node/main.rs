@@ -11,6 +11,7 @@ mod formats;
 mod forming;
 mod hints;
 mod knobs;
+mod late;
 mod lifetime;
 mod listing;
 mod membership;

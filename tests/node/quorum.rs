@@ -106,7 +106,7 @@ fn any_node_accepts_a_write_and_one_replica_coordinates_it() {
 
 /// Returns the sender, receiver and message of the first forwarded write that was delivered.
 fn forwarded(table: &Table) -> (u64, u64, Message) {
-    let is_forward = |sent: &&(u64, u64, Message)| matches!(sent.2, Message::Forward { .. });
+    let is_forward = |sent: &&(u64, u64, Message)| sent.2.forwarding().is_some();
     table.delivered.iter().find(is_forward).cloned().expect("a write was forwarded")
 }
 
@@ -209,7 +209,7 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     let asked = |table: &Table| {
-        let forwards = table.delivered.iter().filter(|sent| matches!(sent.2, Message::Forward { .. }));
+        let forwards = table.delivered.iter().filter(|sent| sent.2.forwarding().is_some());
         forwards.map(|sent| sent.1).collect::<Vec<u64>>()
     };
     table.put(others[0], "key", "first");
@@ -234,24 +234,19 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` should be preferred again");
 }
 
-/// A sender that runs the previous version would pass the rejection on to its client.
 #[test]
-fn a_replica_that_is_cut_off_hands_writes_back_unless_the_sender_is_too_old() {
-    for is_old in [false, true] {
-        let mut table = Table::new(5);
-        let (replicas, others) = table.replicas("key");
-        table.put(others[0], "key", "first");
-        let (_, near, _) = forwarded(&table);
-        table.old_builds.extend(is_old.then_some(others[0]));
-        table.cut.extend(replicas.iter().flat_map(|&node| [(node, near), (near, node)]));
-        let is_written = [(); 2].map(|()| {
-            let tag = table.ask(others[0], strict(put("key", "value")));
-            table.advance(Duration::from_secs(3));
-            matches!(table.replies[&tag], Outcome::Written { .. })
-        });
-        assert_eq!(is_written, [false, !is_old]);
-        assert_eq!(table.count(Fact::CoordinatorCutOff), usize::from(!is_old));
-    }
+fn a_replica_that_is_cut_off_hands_writes_back() {
+    let mut table = Table::new(5);
+    let (replicas, others) = table.replicas("key");
+    table.put(others[0], "key", "first");
+    let (_, near, _) = forwarded(&table);
+    table.cut.extend(replicas.iter().flat_map(|&node| [(node, near), (near, node)]));
+    let is_written = [(); 2].map(|()| {
+        let tag = table.ask(others[0], strict(put("key", "value")));
+        table.advance(Duration::from_secs(3));
+        matches!(table.replies[&tag], Outcome::Written { .. })
+    });
+    assert_eq!((is_written, table.count(Fact::CoordinatorCutOff)), ([false, true], 1));
 }
 
 /// A node crashes and restarts while a replica is syncing a write that the node coordinated. The late acknowledgement

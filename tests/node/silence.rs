@@ -1,9 +1,8 @@
 //! Tests with unresponsive replicas. Stand-ins take over long before the cluster declares these replicas down.
 
-use kvsim::base::id::RequestId;
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
-use kvsim::node::request::{Outcome, Rejection, Request};
+use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::need::Knob;
 
 use crate::table::{Table, get, put};
@@ -187,7 +186,7 @@ fn a_node_that_resumes_does_not_coordinate_the_writes_that_timed_out_meanwhile()
     keys.iter().for_each(|key| assert!(matches!(table.put(2, key, "last"), Some(Outcome::Written { .. }))));
     table.wake(3);
     table.advance(Duration::from_secs(10));
-    assert!(table.count(Fact::StaleForward) > 0, "no write was forwarded to the suspended node");
+    assert!(table.count(Fact::ForwardQuestioned) > 0, "no write was forwarded to the suspended node");
     keys.iter().for_each(|key| assert_eq!(table.get(2, key).0, ["last"]));
 }
 
@@ -204,18 +203,4 @@ fn forwarded_writes_succeed_right_after_all_nodes_have_restarted() {
         let outcome = table.put(node, key, "second");
         assert!(matches!(outcome, Some(Outcome::Written { .. })), "n{node}, {key}: {outcome:?}");
     }
-}
-
-/// By the time the node resumes, a sweep may have removed the key along with the record of the client's retry.
-#[test]
-fn a_node_that_resumes_rejects_a_waiting_request_with_an_id() {
-    let mut table = Table::new(3);
-    table.put_to_sleep(3);
-    table.advance(Duration::from_secs(4));
-    let id = Some(RequestId { client: 1, number: 1 });
-    let tags = [table.ask(3, Request { id, ..put("tagged", "late") }), table.ask(3, put("plain", "late"))];
-    table.wake(3);
-    table.advance(Duration::from_secs(3));
-    assert_eq!(table.replies[&tags[0]], Outcome::Rejected(Rejection::Overloaded));
-    assert_ne!(table.replies[&tags[1]], Outcome::Rejected(Rejection::Overloaded));
 }

@@ -244,6 +244,12 @@ impl Table {
         }
     }
 
+    /// Removes the oldest frame from the network and returns it.
+    pub fn intercept(&mut self) -> (Sender, Message) {
+        let (.., from, message) = self.wire.pop_front().expect("a frame is in flight");
+        (from, message)
+    }
+
     /// Pauses `node`'s process, as a virtual machine migration would.
     pub fn put_to_sleep(&mut self, node: u64) {
         self.asleep.insert(node);

@@ -136,13 +136,6 @@ pub fn changed(me: NodeId, layout: &Layout, view: &ClusterView) -> Vec<NodeId> {
         .collect()
 }
 
-/// Returns whether the members may put one more layout in force. Version 18 cannot count quorums under more than four.
-pub fn has_room(history: &History, view: &ClusterView) -> bool {
-    let is_old = |node| view.usable(node) && view.version(node) == Some(18);
-    history.room() > 0
-        && (history.layouts().len() < 4 || !view.members().iter().any(|(card, _)| is_old(card.node)))
-}
-
 /// Returns the layout that `me` should propose now, or `None` if no change is needed, the change has to wait, or
 /// another node is responsible for proposing it.
 pub fn next(
@@ -153,7 +146,7 @@ pub fn next(
     view: &ClusterView,
     is_silent: IsSilent,
 ) -> Option<Result<Layout, LayoutError>> {
-    let history = Some(placement.history()).filter(|history| has_room(history, view))?;
+    let history = Some(placement.history()).filter(|history| history.room() > 0)?;
     let current = placement.layout();
     let usable = |node| node == me || view.usable(node);
     let is_ready = |node| usable(node) && view.standing(node).whole == current.id();

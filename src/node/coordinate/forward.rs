@@ -8,7 +8,7 @@
 //! replica does not reply in time. A replica remembers the forwarded writes it has received so that it can resend its
 //! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write
 //! therefore also carries the target replica's generation, so that a restarted replica does not coordinate the write
-//! again.
+//! again, and a [deadline](crate::node::forwarding).
 //!
 //! A replica that expects to miss the quorum *hands the write back* without applying it, and the sender tries another
 //! replica ([`choose`](crate::node::coordinate::choose)). If the sender has no better choice, it *insists*: it sends
@@ -25,9 +25,9 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::fact::Fact;
+use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
-use crate::node::wire::Sender;
 use crate::quorum::need::Knob;
 use crate::ring::token::slot_of;
 
@@ -35,16 +35,11 @@ use crate::ring::token::slot_of;
 /// forward a request in a loop forever.
 pub const HOPS_MAX: u8 = 2;
 
-/// The first protocol version whose senders try another replica when a write is handed back.
-const HANDS_BACK_SINCE: u8 = 19;
-
 /// Where a request has been so far. The default describes a client's new request.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Way {
     /// The number of times that the request was forwarded on its way to this node.
     pub hops: u8,
-    /// Whether the sender will try another replica if this node hands the request back.
-    pub may_hand_back: bool,
     /// The replicas that have handed the request back to this node.
     pub tried: PerReplica<NodeId>,
     /// The replica that must take the request after all, because no other is more likely to succeed.
@@ -52,9 +47,13 @@ pub struct Way {
 }
 
 impl Way {
-    pub fn forwarded(sender: Sender, hops: u8) -> Way {
-        let may_hand_back = (1..HOPS_MAX).contains(&hops) && sender.version >= HANDS_BACK_SINCE;
-        Way { hops, may_hand_back, ..Way::default() }
+    pub fn forwarded(hops: u8) -> Way {
+        Way { hops, ..Way::default() }
+    }
+
+    /// Returns whether the sender will try another replica if this node hands the request back.
+    pub fn may_hand_back(&self) -> bool {
+        (1..HOPS_MAX).contains(&self.hops)
     }
 
     /// Returns the hop count for `to`. A recipient that is overdue was chosen for lack of a better one.
@@ -119,9 +118,19 @@ impl Forward {
         }
     }
 
-    fn send(&self, op: OpId, ctx: &mut Context) {
-        let (zone, request) = (self.zone.clone(), Box::new(self.request.clone()));
-        ctx.send(self.to, Message::Forward { op, life: self.life, hops: self.hops, zone, request });
+    /// Sends the write. `asked` is the reading of the recipient's clock if the recipient has asked for a deadline.
+    fn send(&self, op: OpId, asked: Option<ClockReading>, ctx: &mut Context) {
+        let (zone, request) = (self.zone.clone(), self.request.clone());
+        let forwarding = Box::new(Forwarding { op, life: self.life, hops: self.hops, zone, request });
+        let remaining = self.deadline.since(ctx.now.mono);
+        let message = match asked {
+            Some(asked) => Message::ForwardUntil(forwarding, Deadline::confirmed(asked, remaining)),
+            None if ctx.view.version(self.to) >= Some(DEADLINES_SINCE) => {
+                Message::ForwardUntil(forwarding, Deadline::after(remaining, ctx.now))
+            }
+            None => Message::Forward(forwarding),
+        };
+        ctx.send(self.to, message);
     }
 }
 
@@ -175,7 +184,7 @@ impl Forwards {
             needed,
         };
         ctx.fact(Fact::RequestForwarded);
-        forward.send(op, ctx);
+        forward.send(op, None, ctx);
         self.open.insert(op, forward);
         Ok(())
     }
@@ -188,9 +197,22 @@ impl Forwards {
         let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
         if forward.own_life == ctx.identity.generation && !is_queued {
             ctx.fact(Fact::ForwardedAgain);
-            forward.send(op, ctx);
+            forward.send(op, None, ctx);
         }
         forward.late = ctx.wait(op, ctx.now.mono.since(forward.started));
+    }
+
+    /// Answers a replica that has asked whether this node is still waiting for a write.
+    pub fn confirm(&self, op: OpId, node: NodeId, asked: ClockReading, ctx: &mut Context) {
+        let is_awaited = |forward: &&Forward| {
+            forward.to == node
+                && forward.own_life == ctx.identity.generation
+                && ctx.now.mono < forward.deadline
+        };
+        if let Some(forward) = self.open.get(&op).filter(is_awaited) {
+            ctx.fact(Fact::ForwardConfirmed);
+            forward.send(op, Some(asked), ctx);
+        }
     }
 
     /// Handles the outcome reported by the replica. The outcome is `None` if the write was addressed to an earlier
@@ -281,11 +303,13 @@ mod tests {
                 .expect("a replica is usable");
         });
         let sent = bench.sent();
-        let [(_, Message::Forward { op, .. })] = sent.as_slice() else { panic!("{sent:?}") };
+        let [(to, Message::Forward(forwarding))] = sent.as_slice() else { panic!("{sent:?}") };
+        let op = &forwarding.op;
         bench.act(|_, ctx| forwards.hurry(*op, ctx));
         assert_eq!(bench.sent(), sent);
         bench.shared.identity.generation = Generation::nth(2);
         bench.act(|_, ctx| forwards.hurry(*op, ctx));
+        bench.act(|_, ctx| forwards.confirm(*op, *to, ClockReading::of(Instant::ZERO), ctx));
         assert_eq!(bench.sent(), []);
     }
 }

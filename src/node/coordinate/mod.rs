@@ -13,6 +13,9 @@ pub mod route;
 pub mod seats;
 pub mod write;
 
+#[cfg(test)]
+mod tests;
+
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -33,6 +36,7 @@ use crate::node::coordinate::register::Registers;
 use crate::node::coordinate::route::Route;
 use crate::node::coordinate::write::{Writes, is_stand_in_write};
 use crate::node::fact::Fact;
+use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
 use crate::node::message::{Held, Message, key_is_valid};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
@@ -108,13 +112,17 @@ impl Coordinator {
         let consistency = request.options.resolve(&ctx.config.consistency);
         self.make_room(replica, ctx);
         self.admit(&request, &consistency, ctx)?;
+        if way.hops == 0 && is_stale(&request, &consistency, ctx) {
+            ctx.fact(Fact::StaleRequest);
+            return Err(Rejection::Resumed);
+        }
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let slot = slot_of(&request.key);
         let route = &Route { placement, slot, zone };
         let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
         let consistency = if is_register { of_registers(&consistency) } else { consistency };
         let (hops, is_write) = (way.hops, request.command.is_write());
-        if is_write && way.may_hand_back && placement.owns(ctx.me(), slot) {
+        if is_write && way.may_hand_back() && placement.owns(ctx.me(), slot) {
             choose::hand_back(route, &request.key, &consistency, replica, ctx)?;
         }
         let is_for_home =
@@ -153,7 +161,7 @@ impl Coordinator {
         };
         match begun {
             // A node that has just joined knows less about the other replicas than the sender does.
-            Err(Rejection::Rebuilding) if way.may_hand_back => begun,
+            Err(Rejection::Rebuilding) if way.may_hand_back() => begun,
             Err(why) if why.is_of_one_disk() && is_replica && hops < HOPS_MAX => {
                 let forwarded = forward(request, ctx);
                 ctx.out.facts.extend(forwarded.is_ok().then_some(Fact::WritePassedOn));
@@ -201,11 +209,6 @@ impl Coordinator {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });
         }
-        if request.id.is_some() && ctx.timers.suspension(ctx.now.mono) > Some(consistency.timeout) {
-            // The client has probably retried elsewhere, so long ago that the key may no longer record the request.
-            ctx.fact(Fact::StaleRequest);
-            return Err(Rejection::Overloaded);
-        }
         // Rejecting early lets the client try another node immediately instead of waiting for a timeout.
         let is_full = self.len() >= ctx.config.limits.ops_max;
         ctx.out.facts.extend(is_full.then_some(Fact::OperationsFull));
@@ -215,28 +218,36 @@ impl Coordinator {
     /// Handles a request that a peer has forwarded on behalf of a client. The same request may arrive more than once.
     pub fn on_forward(
         &mut self,
-        (sender, op): (Sender, OpId),
-        hops: u8,
-        zone: &Zone,
-        request: Request,
+        sender: Sender,
+        forwarding: Forwarding,
+        deadline: Option<Deadline>,
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let (asker, way) = (Asker::Peer { node: sender.node, op }, Way::forwarded(sender, hops));
+        let may_be_late = forwarding.may_be_late(deadline, ctx.timers.suspension(ctx.now.mono), ctx.now);
+        let Forwarding { op, life, hops, zone, request } = forwarding;
+        if life != ctx.identity.generation && Some(life) != ctx.arrivals.previous {
+            // An earlier life may already have coordinated this write. If the current life coordinated it too, one
+            // write would become two, and the second could undo later writes. The outcome is therefore reported as
+            // unknown.
+            ctx.fact(Fact::StaleForward);
+            return ctx.send(sender.node, Message::Forwarded { op, outcome: None });
+        }
+        let (asker, way) = (Asker::Peer { node: sender.node, op }, Way::forwarded(hops));
         if !request.command.is_write() {
             // Repeating a read is harmless, and its result may be too large to remember.
-            return self.begin(asker, way, zone, request, replica, ctx);
+            return self.begin(asker, way, &zone, request, replica, ctx);
+        }
+        if may_be_late {
+            ctx.fact(Fact::ForwardQuestioned);
+            // An older sender that is still waiting resends the write by itself.
+            if sender.version >= DEADLINES_SINCE {
+                ctx.send(sender.node, Message::DeadlineWanted { op, asked: ClockReading::of(ctx.now.mono) });
+            }
+            return;
         }
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
-            // The sender has probably given up long ago, and the write could undo those that have followed it. A
-            // sender that is still waiting tries again.
-            Arrival::New if ctx.timers.suspension(ctx.now.mono) > request.options.timeout => {
-                ctx.fact(Fact::StaleForward);
-                answer(asker, Outcome::Rejected(Rejection::NO_COORDINATOR), ctx);
-            }
-            Arrival::New => {
-                self.begin(asker, way, zone, request, replica, ctx);
-            }
+            Arrival::New => self.begin(asker, way, &zone, request, replica, ctx),
             Arrival::Known => ctx.fact(Fact::ForwardRepeated),
             Arrival::Answered(outcome) => {
                 ctx.fact(Fact::ForwardRepeated);
@@ -339,6 +350,14 @@ impl Coordinator {
     }
 }
 
+/// Returns whether a client's write has an ID and may have waited through a suspension of this node. The client has
+/// then probably retried elsewhere, so long ago that the key may no longer record the request.
+fn is_stale(request: &Request, consistency: &Consistency, ctx: &Context) -> bool {
+    request.id.is_some()
+        && request.command.is_write()
+        && ctx.timers.suspension(ctx.now.mono) > Some(consistency.timeout)
+}
+
 /// Returns the consistency of a register request, which takes only its timeout from the client.
 fn of_registers(asked: &Consistency) -> Consistency {
     Options { timeout: Some(asked.timeout), ..Options::of(Word::Quorum) }.resolve(&Consistency::default())
@@ -359,219 +378,4 @@ fn asks_for_less(request: &Request, n: u8) -> bool {
     let is_less =
         |level: Level| level != Level::EachQuorum && level.needed(n).is_ok_and(|needed| needed <= n / 2);
     !request.command.is_write() && request.options.r.is_some_and(is_less)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::bytes::Bytes;
-    use crate::base::id::{ClientTag, Generation};
-    use crate::node::message::{Held, Message};
-    use crate::node::request::Options;
-    use crate::node::testing::{Bench, written};
-    use alloc::sync::Arc;
-
-    const CLIENT: Asker = Asker::Client(ClientTag(1));
-
-    fn begin(coordinator: &mut Coordinator, bench: &mut Bench, key: &Bytes, command: Command) {
-        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
-        bench.act(|replica, ctx| {
-            let zone = ctx.zone().clone();
-            coordinator.begin(CLIENT, Way::default(), &zone, request, replica, ctx);
-        });
-    }
-
-    fn put() -> Command {
-        Command::put(Bytes::from("value"), None)
-    }
-
-    fn outcomes(bench: &mut Bench) -> Vec<Outcome> {
-        bench.out.replies.drain(..).map(|reply| reply.outcome).collect()
-    }
-
-    fn op_of(message: &Message) -> OpId {
-        match message {
-            Message::Store { op, .. } | Message::Fetch { op, .. } | Message::Forward { op, .. } => *op,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn a_write_succeeds_once_two_of_three_replicas_have_it_on_disk() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, put());
-        let sent = bench.sent();
-        assert_eq!(sent.len(), 2);
-        let (op, peer) = (op_of(&sent[0].1), sent[0].0);
-        bench.act(|replica, ctx| coordinator.on_stored(op, peer, Some(Ack::OnDisk), None, replica, ctx));
-        assert!(outcomes(&mut bench).is_empty());
-        for (node, reply) in bench.sync() {
-            let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
-            bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
-        }
-        assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { acks: 2, .. }]));
-        assert_eq!(coordinator.len(), 1, "the write must stay open for the third replica");
-    }
-
-    /// The error message for an unknown outcome shows the context, even to a client that sent a plain `SET`.
-    #[test]
-    fn a_plain_client_receives_a_context_only_if_the_outcome_is_unknown() {
-        for asker in [CLIENT, Asker::PlainClient(ClientTag(1))] {
-            let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(1));
-            let key = bench.key(true);
-            for command in [put(), Command::Get { context: None }, put()] {
-                for (node, reply) in bench.sync() {
-                    let Message::Stored { op, ack, .. } = reply else { panic!("{reply:?}") };
-                    bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, None, replica, ctx));
-                }
-                let request = Request { key: key.clone(), command, options: Options::default(), id: None };
-                bench.act(|replica, ctx| {
-                    coordinator.begin(asker, Way::default(), &ctx.zone().clone(), request, replica, ctx);
-                });
-            }
-            bench.act(|_, ctx| coordinator.abandon(ctx));
-            let has_context = outcomes(&mut bench).into_iter().map(|outcome| match outcome {
-                Outcome::Written { context, .. }
-                | Outcome::Found { context, .. }
-                | Outcome::Unknown { write: Some((_, context)), .. } => !context.is_empty(),
-                other => panic!("{other:?}"),
-            });
-            assert_eq!(has_context.collect::<Vec<_>>(), [asker == CLIENT, asker == CLIENT, true]);
-        }
-    }
-
-    #[test]
-    fn a_timed_out_write_has_an_unknown_outcome_and_leaves_hints() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, put());
-        let op = op_of(&bench.sent()[0].1);
-        bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
-        assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Unknown { acks: 0, .. }]));
-        let kept = bench.sent();
-        assert!(kept.len() == 3 - 1 && kept.iter().all(|(_, sent)| matches!(sent, Message::Hint { .. })));
-        assert!(coordinator.is_empty());
-    }
-
-    /// If the coordinator crashed before the sync, it would have no record of a write that other nodes had received,
-    /// and its next write to the key would need another spare actor.
-    #[test]
-    fn a_write_with_a_spare_actor_is_sent_only_after_a_local_sync() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        bench.shared.identity.generation = Generation::nth(2);
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, put());
-        let op = op_of(&bench.sent()[0].1);
-        // No other replica answers the query about earlier writes.
-        bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
-        assert!(bench.out.facts.contains(&Fact::SpareActorUsed));
-        assert_eq!(bench.sent(), [], "a write that is only in memory must not be sent");
-        for (node, reply) in bench.sync() {
-            let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
-            bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
-        }
-        let sent = bench.sent();
-        assert_eq!(
-            sent.iter().filter(|(_, sent)| matches!(sent, Message::Store { .. })).count(),
-            2,
-            "{sent:?}"
-        );
-    }
-
-    /// The client must not receive a value that could be lost if a single replica crashed.
-    #[test]
-    fn a_read_repairs_a_stale_replica_before_it_answers() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
-        let asked = bench.sent();
-        let (op, fresh) = (op_of(&asked[0].1), asked[0].0);
-        let held = Held::Siblings(Arc::new(written("value")));
-        bench.act(|replica, ctx| coordinator.reads.on_fetched(op, fresh, held, replica, ctx));
-        assert!(outcomes(&mut bench).is_empty(), "the client must wait until a second replica has the value");
-        for (node, reply) in bench.sync() {
-            let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
-            bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
-        }
-        let outcomes = outcomes(&mut bench);
-        assert!(matches!(outcomes.as_slice(), [Outcome::Found { values, .. }] if values.len() == 1));
-    }
-
-    #[test]
-    fn a_write_received_by_a_non_replica_is_forwarded_once() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
-        let key = bench.key(false);
-        begin(&mut coordinator, &mut bench, &key, put());
-        let sent = bench.sent();
-        assert_eq!(sent.len(), 1);
-        assert!(bench.others(&key).contains(&sent[0].0));
-        let (op, other) = (op_of(&sent[0].1), bench.others(&key).into_iter().find(|&node| node != sent[0].0));
-        let answer = Outcome::Rejected(Rejection::Overflow);
-        for node in [other.expect("three replicas"), sent[0].0] {
-            assert!(outcomes(&mut bench).is_empty());
-            let answer = Some(answer.clone());
-            bench.act(|_, ctx| coordinator.forwards.on_forwarded(op, node, answer, ctx));
-        }
-        assert_eq!(outcomes(&mut bench), [answer]);
-    }
-
-    /// Without a limit, nodes with different layouts could forward a request in a loop forever.
-    #[test]
-    fn a_write_is_forwarded_a_bounded_number_of_times() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
-        let key = bench.key(false);
-        for hops in [HOPS_MAX - 1, HOPS_MAX] {
-            let request = Request { key: key.clone(), command: put(), options: Options::default(), id: None };
-            bench.act(|replica, ctx| {
-                let zone = ctx.zone().clone();
-                coordinator.begin(CLIENT, Way { hops, ..Way::default() }, &zone, request, replica, ctx);
-            });
-            assert_eq!(bench.sent().len(), usize::from(hops < HOPS_MAX));
-        }
-        let refused = Rejection::NO_COORDINATOR;
-        assert_eq!(outcomes(&mut bench), [Outcome::Rejected(refused)]);
-    }
-
-    #[test]
-    fn a_full_coordinator_evicts_answered_operations() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        bench.shared.config.limits.ops_max = 1;
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
-        let asked = bench.sent();
-        let (op, alive, dead) = (op_of(&asked[0].1), asked[0].0, asked[1].0);
-        bench.act(|replica, ctx| coordinator.on_fetched(op, alive, Held::Digest(None), replica, ctx));
-        assert_eq!((outcomes(&mut bench).len(), coordinator.len()), (1, 1));
-
-        begin(&mut coordinator, &mut bench, &key, put());
-        assert_eq!(outcomes(&mut bench), [], "the read should be evicted to make room for the write");
-        let op = op_of(&bench.sent()[0].1);
-        begin(&mut coordinator, &mut bench, &key, put());
-        assert_eq!(
-            outcomes(&mut bench),
-            [Outcome::Rejected(Rejection::Overloaded)],
-            "no operation should be evicted"
-        );
-        for node in [alive, bench.shared.identity.node] {
-            bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));
-        }
-        begin(&mut coordinator, &mut bench, &key, put());
-        assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { .. }]));
-        let is_hint = |sent: &Message| matches!(sent, Message::Hint { target, .. } if *target == dead);
-        assert!(bench.sent().iter().any(|(_, sent)| is_hint(sent)), "the write must leave a hint");
-        assert!(!bench.shared.timers.has_op_before(OpId(op.0 + 1)), "the deadlines must be cancelled");
-    }
-
-    #[test]
-    fn a_stopping_node_answers_every_client() {
-        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
-        let key = bench.key(true);
-        begin(&mut coordinator, &mut bench, &key, put());
-        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
-        bench.act(|_, ctx| coordinator.abandon(ctx));
-        let outcomes = outcomes(&mut bench);
-        assert!(matches!(outcomes[0], Outcome::Unknown { .. }));
-        assert_eq!((&outcomes[1..], coordinator.len()), (&[Outcome::Rejected(Rejection::Stopping)][..], 0));
-    }
 }

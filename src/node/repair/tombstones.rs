@@ -456,10 +456,8 @@ fn sweep_key(
         if held.clock().is_long() && !is_deleted {
             held.raise_floor(series);
         }
-        let (is_shorter, has_dropped) = (
-            held.clock().len() < entries,
-            !has_older_member(ctx) && held.sweep_deleted_counters(counter_series),
-        );
+        let (is_shorter, has_dropped) =
+            (held.clock().len() < entries, held.sweep_deleted_counters(counter_series));
         if is_shorter || has_dropped {
             replica.store.save(key, before, &held, ctx.disk)?;
             rewritten = held.value_bytes();
@@ -476,13 +474,6 @@ fn sweep_key(
     keyspace::deleted_key(key, &mut engine_key);
     replica.store.engine.put(&engine_key, None, ctx.disk)?;
     Ok(rewritten)
-}
-
-/// Returns whether a member runs a version that copies the records of deleted counters when it writes a key. Such a
-/// member could bring a record back after its actor has started to count from zero.
-fn has_older_member(ctx: &Context) -> bool {
-    let mut members = ctx.placement.into_iter().flat_map(|placement| placement.layout().nodes());
-    members.any(|node| ctx.view.version(node).is_some_and(|version| version < 19))
 }
 
 #[cfg(test)]

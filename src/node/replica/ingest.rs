@@ -125,7 +125,10 @@ impl Ingestion {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::NodeId;
     use crate::base::limits::SLOTS;
+    use crate::base::time::WallTime;
+    use crate::causal::dot::Actor;
     use crate::disk::{DiskError, FileKind, FileName};
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
@@ -243,5 +246,36 @@ mod tests {
         bench.act(|replica, ctx| replica.job_done(id, failure, ctx)).expect("a full disk is not fatal");
         assert!(!bench.replica.store.ingestion.is_pending());
         assert_eq!(visible(&mut bench), "");
+    }
+
+    /// An ingestion writes no index entries, so such keys would never expire or be swept.
+    #[test]
+    fn a_key_that_needs_an_index_entry_is_left_to_a_merge() {
+        let mut bench = Bench::new(1);
+        let (actor, seen) = (Actor { node: NodeId(99), epoch: 1 }, written("copied").clock().clone());
+        let (mut deleted, mut expiring) = (written("copied"), written("copied"));
+        deleted.write(actor, &seen, WallTime(2), None);
+        expiring.expire_at(expiring.versions()[0].dot, Some(WallTime(9)));
+        for siblings in [deleted, expiring, Siblings::default()] {
+            let entry = (slot_of(b"a"), &b"a"[..], &siblings);
+            assert!(!bench.replica.store.stage(entry, u64::MAX, &mut bench.disk), "{siblings:?}");
+        }
+        assert!(stage(&mut bench, "a"));
+    }
+
+    #[test]
+    fn a_table_between_the_keys_of_a_batch_is_not_rewritten() {
+        let mut bench = Bench::new(1);
+        let mut keys = ["a", "b", "c"];
+        keys.sort_by_key(|key| slot_of(key.as_bytes()));
+        let tables = [&[keys[1]][..], &[keys[0], keys[2]]].map(|batch| {
+            assert!(batch.iter().all(|key| stage(&mut bench, key)));
+            seal(&mut bench);
+            run_job(&mut bench);
+            bench.sync();
+            let files = bench.disk.list().expect("the disk works");
+            files.into_iter().filter(|file| file.kind == FileKind::Table).collect::<Vec<_>>()
+        });
+        assert_eq!((tables[1].len(), tables[1][0]), (3, tables[0][0]));
     }
 }

@@ -267,4 +267,27 @@ mod tests {
             assert!(engine.journal().is_some_and(|journal| journal.weight < 2 * FULL_MIN));
         }
     }
+
+    #[test]
+    fn a_journal_is_unusable_if_a_page_is_missing_or_rejected() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        let engine = &mut replica.store.engine;
+        engine.begin_journal(b"\x02j");
+        for page in 0..3 {
+            engine.add_to_journal(&[page]);
+            engine.put(b"\x02note", Some(b"value"), &mut disk).expect("the disk has space");
+            engine.sync_now(&mut disk).expect("the disk works");
+        }
+        let stored = engine.find_journal(b"\x02j", &mut disk).expect("the journal is stored");
+        let mut is_usable = |missing: Option<u8>, rejected: Option<u8>| {
+            let (mut engine, mut read) = (engine.clone(), stored.rewound());
+            if let Some(page) = missing {
+                engine.put(&[2, b'j', 0, 0, 0, page], None, &mut disk).expect("the disk has space");
+            }
+            let mut accepts = |page: &[u8]| page.first().copied() != rejected;
+            engine.read_journal((&mut read, &stored), u64::MAX, &mut disk, &mut accepts)
+        };
+        assert!(is_usable(None, None));
+        assert!((0..3).all(|page| !is_usable(Some(page), None) && !is_usable(None, Some(page))));
+    }
 }

@@ -559,3 +559,32 @@ fn add_to_forest(forest: &mut Forest, engine_key: &[u8], value: &[u8]) {
 fn data_key(key: &[u8]) -> impl FnOnce(&mut Vec<u8>) {
     move |buffer| keyspace::data_key(slot_of(key), key, buffer)
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::base::bytes::Bytes;
+    use crate::base::id::NodeId;
+    use crate::base::time::WallTime;
+    use crate::causal::dot::Actor;
+    use crate::causal::siblings::Siblings;
+    use crate::node::testing::Bench;
+
+    /// A reclamation rewrites the whole store. Overwrites do not need one, because they trigger ordinary compactions.
+    #[test]
+    fn deletes_schedule_a_reclamation_but_overwrites_do_not() {
+        for is_deleted in [false, true] {
+            let mut bench = Bench::new(1);
+            let value =
+                Bytes::new(&alloc::vec![7; bench.shared.config.storage.memtable_bytes as usize / 128]);
+            for key in (0..32).map(|key| Bytes::new(&[key])) {
+                let (actor, mut siblings) = (Actor { node: NodeId(99), epoch: 1 }, Siblings::default());
+                for value in [Some(value.clone()), (!is_deleted).then(|| "new".into())] {
+                    siblings.write(actor, &siblings.clock().clone(), WallTime(1), value);
+                    bench.act(|replica, ctx| replica.merge(&key, &siblings, ctx).map(drop)).expect("stored");
+                }
+                bench.sync();
+            }
+            assert_eq!(bench.replica.store.engine.reclaim(), is_deleted);
+        }
+    }
+}

@@ -116,7 +116,9 @@ fn weight(event: &Event) -> usize {
 fn is_read(event: &Event) -> bool {
     match event {
         Event::Client(batch) => batch.requests.iter().any(|asked| !asked.request.command.is_write()),
-        Event::Peer { message: Message::Forward { request, .. }, .. } => !request.command.is_write(),
+        Event::Peer {
+            message: Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _), ..
+        } => !forwarding.request.command.is_write(),
         Event::Peer { message: Message::Register { ask, .. }, .. } => matches!(**ask, RegisterAsk::Look),
         Event::Peer { message: Message::Fetch { .. } | Message::List { .. }, .. } | Event::List { .. } => {
             true

@@ -42,7 +42,8 @@ pub fn data(siblings: &Siblings) -> String {
 /// node that started the operation.
 pub fn operation(message: &Message) -> Option<(OpId, bool)> {
     let op = match message {
-        Message::Forward { op, .. }
+        Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => forwarding.op,
+        Message::DeadlineWanted { op, .. }
         | Message::Forwarded { op, .. }
         | Message::Store { op, .. }
         | Message::Stored { op, .. }
@@ -69,7 +70,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
 /// Returns the key of a single-key message, or `None` for a response or any other message.
 pub fn key(message: &Message) -> Option<&Bytes> {
     match message {
-        Message::Forward { request, .. } => Some(&request.key),
+        Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => Some(&forwarding.request.key),
         Message::Store { key, .. }
         | Message::Hint { key, .. }
         | Message::Fetch { key, .. }
@@ -97,7 +98,9 @@ pub fn names(message: &Message, name: &Bytes) -> bool {
 /// Returns whether the message contains data that the recipient may store.
 pub fn carries_data(message: &Message) -> bool {
     match message {
-        Message::Forward { .. } | Message::Store { .. } | Message::Hint { .. } => true,
+        Message::Forward(_) | Message::ForwardUntil(..) | Message::Store { .. } | Message::Hint { .. } => {
+            true
+        }
         Message::Fetched { held, .. } => matches!(held, Held::Siblings(_) | Held::Hints(_)),
         Message::Register { ask, .. } => matches!(**ask, RegisterAsk::Accept(_)),
         Message::Registered { answer, .. } => matches!(**answer, RegisterAnswer::Holds { .. }),
@@ -217,7 +220,10 @@ pub fn message(message: &Message) -> String {
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(_) => "the layouts".into(),
         Message::Decision(_) => "negotiates the next layout".into(),
-        Message::Forward { request, .. } => format!("forwards {}", command(&request.command)),
+        Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {
+            format!("forwards {}", command(&forwarding.request.command))
+        }
+        Message::DeadlineWanted { .. } => "asks whether the forwarded write is still wanted".into(),
         Message::Forwarded { outcome: Some(outcome), .. } => format!("forwarded: {}", ended(outcome)),
         Message::Forwarded { outcome: None, .. } => "has no record of the forwarded write".into(),
         Message::Store { op, siblings, .. } if *op == NO_REPLY => {

@@ -224,6 +224,10 @@ fn available(limit: Availability, history: &[Operation]) -> Check {
 fn served(Served { from, hosts }: &Served, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
     let covered = history.iter().filter(|one| one.start >= *from && hosts.contains(&(one.node as usize - 1)));
+    if covered.clone().next().is_none() {
+        findings
+            .add(|| Finding::new(NOT_MEASURED, format!("no operation reached these nodes from {from} on")));
+    }
     for operation in covered.clone().filter(|one| !is_served(&one.result)) {
         let text = || format!("{operation} was not served: {}", story::result(&operation.result));
         findings.add(|| Finding::new("unserved", text()).by(operation));
@@ -382,8 +386,12 @@ mod tests {
         let history = history();
         let failed = history.iter().find(|one| one.class() != Class::Ok).expect("one read is rejected");
         let host = failed.node as usize - 1;
+        let later = Operation { start: failed.start + Duration(1), ..history[0].clone() };
+        let elsewhere = Operation { node: failed.node + 1, ..later.clone() };
+        let history = [failed.clone(), Operation { node: failed.node, ..later.clone() }, elsewhere];
         let passes = |from, host| served(&Served { from, hosts: [host].into() }, &history).ok;
         assert!(!passes(failed.start, host));
-        assert!(passes(failed.start + Duration(1), host) && passes(failed.start, host + 1));
+        assert!(passes(later.start, host) && passes(failed.start, host + 1));
+        assert!(!passes(failed.start, host + 2), "an expectation that covers no operation should fail");
     }
 }

@@ -81,6 +81,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
 }
 
 fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
+    let limits = draft.made.get("limits").cloned();
     siege::draw_settings(&mut draft);
     let duration = cluster::draw_run(&mut draft);
     let size = cluster::draw_cluster(&mut draft);
@@ -94,6 +95,9 @@ fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
         clients::draw_commands(&mut draft, duration);
     }
     siege::draw(&mut draft, duration, &size);
+    // A low limit rightly rejects requests, so only the file's own limits apply.
+    draft.made.remove("limits");
+    draft.made.extend(limits.map(|limits| ("limits".into(), limits)));
     Ok(draft.text())
 }
 

@@ -54,8 +54,9 @@ pub struct Read {
 #[derive(Clone, Debug, Hash)]
 pub struct Goal {
     pub siblings: Arc<Siblings>,
-    /// The number of replicas whose replies were merged into the result.
-    pub merged: usize,
+    /// The number of replicas whose replies were merged into the result. During a layout change, this is the count in
+    /// the replica set that contributed the fewest.
+    pub merged: u8,
     /// The replicas known to have the full result on disk.
     pub holders: PerReplica<NodeId>,
     /// The replicas that were sent the result because their replies were missing part of it.
@@ -113,7 +114,7 @@ impl Read {
             && (!merged.is_empty() || self.tally.can_deny())
         {
             let siblings = merged.clone();
-            let merged = self.answers.len();
+            let merged = self.tally.replicas().count(|node| self.answers.iter().any(|known| known.0 == node));
             self.goal = Some(Goal { siblings, merged, holders: PerReplica::new(), sent: PerReplica::new() });
         }
         let Some(goal) = &mut self.goal else { return PerReplica::new() };
@@ -149,7 +150,7 @@ impl Read {
     }
 
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {
-        let replicas = goal.merged.min(goal.holders.len()) as u8;
+        let replicas = goal.merged.min(self.tally.replicas().count(|node| goal.holders.contains(&node)));
         let sources = Sources { replicas, unheard: self.tally.unheard() };
         found(&self.key, &goal.siblings, sources, self.asker, ctx)
     }

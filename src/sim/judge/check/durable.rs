@@ -97,8 +97,10 @@ fn check_key(
     // examines the values of edited keys.
     let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_relative());
     // A node deletes an expired value by itself. If it missed a client's delete, its tombstone replaces that one.
+    let is_of_a_client =
+        |own: Dot| writes.iter().any(|write| matches!(write.result, End::Written { dot, .. } if dot == own));
     let has_expired = writes.iter().any(|write| write.lifetime.is_some())
-        && held.versions().iter().any(|version| version.value.is_none());
+        && held.versions().iter().any(|version| version.value.is_none() && !is_of_a_client(version.dot));
     for &write in &writes {
         let End::Written { dot, .. } = write.result else { continue };
         acknowledged += 1;

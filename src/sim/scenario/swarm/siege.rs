@@ -18,11 +18,15 @@ use super::cluster::Size;
 use super::draft::Draft;
 use super::draws::{between, log, log_span, number, percent, pick, share, span};
 use super::storm::is_level;
+use crate::base::id::{Address, ClusterId};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::node::config::Config;
 
 /// The earliest start of the fault, in milliseconds. The cluster has formed by then.
 const FORMED: u64 = 2_500;
+/// The shortest time for which a siege expects service, in milliseconds. In less time, no request might be sent.
+const SERVED_MIN: u64 = 1_000;
 /// The faults under which a node that has just responded promptly may take a whole timeout for the next request. No
 /// sender can foresee this, so these sieges allow requests to fail.
 const UNSTEADY: [&str; 2] = ["lag", "bandwidth"];
@@ -30,6 +34,9 @@ const UNSTEADY: [&str; 2] = ["lag", "bandwidth"];
 /// Draws the settings that keep the healthy nodes healthy. The ordinary draws supply the rest.
 pub fn draw_settings(draft: &mut Draft) {
     let (micros, millis) = (Duration::from_micros, Duration::from_millis);
+    if percent(&mut draft.stream("siege", "defaults", 0), 15) {
+        use_default_timings(draft);
+    }
     draft.set("run", "duration", |draws| Some(span(log_span(draws, millis(12_000), millis(30_000)))));
     draft.set("run", "heal_every", |_| Some(span(Duration::ZERO)));
     draft.set("run", "unrestricted", |_| Some(Value::Boolean(false)));
@@ -52,10 +59,21 @@ pub fn draw_settings(draft: &mut Draft) {
     draft.set("storage", "memtable_bytes", |draws| Some(number(log(draws, 65_536, 262_144))));
 }
 
+/// Sets the timings of a node that has no settings. They are slower than the drawn ones, so the run is longer.
+fn use_default_timings(draft: &mut Draft) {
+    let config = Config::new(ClusterId(0), Address("n1".into()));
+    let timings = [
+        ("gossip_every", config.gossip_every),
+        ("suspect_after", config.suspect_after),
+        ("exchange_every", config.exchange_every),
+        ("request_timeout", config.consistency.timeout),
+    ];
+    timings.into_iter().for_each(|(key, value)| draft.set("cluster", key, |_| Some(span(value))));
+    draft.set("run", "duration", |draws| Some(span(Duration::from_secs(log(draws, 30, 60)))));
+}
+
 /// Adds the faults and the expectation. All times from here on are in milliseconds.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
-    // A low limit rightly rejects requests.
-    draft.made.remove("limits");
     let (mut draws, end) = (draft.stream("siege", "fault", 0), duration.as_millis().max(2 * FORMED));
     let is_movable = draft.get("cluster", "hosts").is_none();
     let joins = size.nodes > size.n && is_movable && percent(&mut draws, 30);
@@ -89,15 +107,19 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     temper_clients(draft, duration, &nodes[1..]);
     draft.set("expect", "idle", |_| Some(Value::Boolean(true)));
     if must_serve {
-        expect_service(draft, &nodes, at);
+        expect_service(draft, &nodes, at, end);
     }
 }
 
 /// Expects all but the first of `nodes` to serve every request once they have noticed the fault that starts at `at`.
-fn expect_service(draft: &mut Draft, nodes: &[String], at: u64) {
+fn expect_service(draft: &mut Draft, nodes: &[String], at: u64, end: u64) {
     let [timeout, suspect] = ["request_timeout", "suspect_after"]
         .map(|key| draft.span("cluster", key, |_| Duration::ZERO).as_millis());
-    let from = span(Duration::from_millis(at + 2 * timeout + suspect));
+    let noticed = at + 2 * timeout + suspect;
+    if noticed + SERVED_MIN > end {
+        return;
+    }
+    let from = span(Duration::from_millis(noticed));
     if let Some(Value::Array(groups)) = draft.made.get_mut("clients") {
         groups.extend([&nodes[1..], &nodes[..1]].map(|nodes| scouts(nodes, at, &from)));
     }

@@ -56,6 +56,8 @@ pub enum Op {
         condition: Option<Condition>,
         made: Option<(Place, Value)>,
     },
+    /// The expiry of a value, whose tombstone appears in no response.
+    HiddenExpiry(Value),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,17 +150,20 @@ impl Register {
         });
         let mut settled: BTreeSet<Value> = replaced.collect();
         let puts = operations.iter().filter(|put| put.class() != Class::Rejected);
-        let expiries = puts.filter_map(|put| {
-            let (start, value) =
-                (put.lifetime?.sure_until_ns.max(put.start.0), self.number(put.value.clone()));
-            let op = Op::Write {
-                change: Change::Set(NOTHING),
-                condition: Some(Condition::Holds(value)),
-                made: None,
-            };
-            settled.insert(value).then_some(Span { op, start, end: None })
-        });
-        expiries.collect()
+        // An unanswered write takes the next known revision whenever it can. That choice is wrong for an expiry whose
+        // tombstone was swept unseen, so such an expiry is offered as well. At most one of the two can take effect.
+        let has_swept = spans.iter().any(|span| matches!(span.op, Op::Missing { .. }));
+        let mut expiries = Vec::new();
+        for put in puts {
+            let Some(lifetime) = put.lifetime else { continue };
+            let (start, value) = (lifetime.sure_until_ns.max(put.start.0), self.number(put.value.clone()));
+            if settled.insert(value) {
+                let (change, condition) = (Change::Set(NOTHING), Some(Condition::Holds(value)));
+                expiries.push(Span { op: Op::Write { change, condition, made: None }, start, end: None });
+                expiries.extend(has_swept.then_some(Span { op: Op::HiddenExpiry(value), start, end: None }));
+            }
+        }
+        expiries
     }
 
     fn number(&mut self, value: Option<Bytes>) -> Value {
@@ -261,6 +266,9 @@ impl Object for Register {
                 (state == State { at: *at, value: *value, is_hidden: false }).then_some(state)
             }
             Op::Missing { after } => (state.at == *after && state.value == NOTHING).then_some(state),
+            Op::HiddenExpiry(value) => {
+                (state.value == *value).then_some(State { value: NOTHING, is_hidden: true, ..state })
+            }
             Op::Refused(condition) => {
                 // A sweep changes the revision of a key that has no value.
                 let is_revision_known = !state.is_hidden && state.value != NOTHING;
@@ -287,7 +295,7 @@ impl Object for Register {
     }
 
     fn is_read(op: &Op) -> bool {
-        !matches!(op, Op::Write { .. })
+        !matches!(op, Op::Write { .. } | Op::HiddenExpiry(_))
     }
 
     fn may_leave(&self, from: State, _: State, now: u64) -> bool {

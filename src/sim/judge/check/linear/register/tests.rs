@@ -8,6 +8,7 @@ use crate::causal::dot::{Dot, last_before};
 use crate::causal::register::ACTOR;
 use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::check::linear::judge;
+use crate::sim::world::operation::Lifetime;
 
 /// An operation, its start and end times, and the revision in its response. The end time is 0 if there was no response.
 ///
@@ -126,6 +127,23 @@ fn histories_of_strong_keys_are_judged_correctly() {
         let history: Vec<Operation> = lines.iter().map(operation).collect();
         assert_eq!(judge(ClusterId(1), &history).held, *expected, "{story}");
     }
+}
+
+/// The first value expires and is swept unseen, so the tombstone that the last read returns is that of the second.
+#[test]
+fn an_expiry_need_not_create_the_next_known_revision() {
+    let lines = [
+        ("put a", 1, 2, 3),
+        ("get", 5, 6, last_before(1)),
+        ("put b", 7, 0, 0),
+        ("get", 9, 10, last_before(1) + 9),
+    ];
+    let mut history: Vec<Operation> = lines.iter().map(operation).collect();
+    let lifetime = Some(Lifetime { sure_until_ns: 3, over_from_ns: 4 });
+    (history[0].lifetime, history[2].lifetime) = (lifetime, lifetime);
+    assert_eq!(judge(ClusterId(1), &history).held, Held::Holds);
+    history.remove(2);
+    assert_eq!(judge(ClusterId(1), &history).held, Held::Broken, "one value cannot expire twice");
 }
 
 /// A history from a different store may also contain keys with the strong prefix.

@@ -1,0 +1,308 @@
+use super::*;
+use crate::base::bytes::Bytes;
+use crate::base::id::{ClientTag, Generation};
+use crate::node::message::{Held, Message};
+use crate::node::request::Options;
+use crate::node::testing::{Bench, written};
+use crate::ring::layout::Layout;
+use crate::ring::placement::Placement;
+use alloc::sync::Arc;
+
+const CLIENT: Asker = Asker::Client(ClientTag(1));
+
+fn begin(coordinator: &mut Coordinator, bench: &mut Bench, key: &Bytes, command: Command) {
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    bench.act(|replica, ctx| {
+        let zone = ctx.zone().clone();
+        coordinator.begin(CLIENT, Way::default(), &zone, request, replica, ctx);
+    });
+}
+
+fn put() -> Command {
+    Command::put(Bytes::from("value"), None)
+}
+
+fn outcomes(bench: &mut Bench) -> Vec<Outcome> {
+    bench.out.replies.drain(..).map(|reply| reply.outcome).collect()
+}
+
+fn op_of(message: &Message) -> OpId {
+    match message {
+        Message::Store { op, .. } | Message::Fetch { op, .. } => *op,
+        Message::Forward(forwarding) => forwarding.op,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_write_succeeds_once_two_of_three_replicas_have_it_on_disk() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let sent = bench.sent();
+    assert_eq!(sent.len(), 2);
+    let (op, peer) = (op_of(&sent[0].1), sent[0].0);
+    bench.act(|replica, ctx| coordinator.on_stored(op, peer, Some(Ack::OnDisk), None, replica, ctx));
+    assert!(outcomes(&mut bench).is_empty());
+    for (node, reply) in bench.sync() {
+        let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
+        bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
+    }
+    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { acks: 2, .. }]));
+    assert_eq!(coordinator.len(), 1, "the write must stay open for the third replica");
+}
+
+/// The error message for an unknown outcome shows the context, even to a client that sent a plain `SET`.
+#[test]
+fn a_plain_client_receives_a_context_only_if_the_outcome_is_unknown() {
+    for asker in [CLIENT, Asker::PlainClient(ClientTag(1))] {
+        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(1));
+        let key = bench.key(true);
+        for command in [put(), Command::Get { context: None }, put()] {
+            for (node, reply) in bench.sync() {
+                let Message::Stored { op, ack, .. } = reply else { panic!("{reply:?}") };
+                bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, None, replica, ctx));
+            }
+            let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+            bench.act(|replica, ctx| {
+                coordinator.begin(asker, Way::default(), &ctx.zone().clone(), request, replica, ctx);
+            });
+        }
+        bench.act(|_, ctx| coordinator.abandon(ctx));
+        let has_context = outcomes(&mut bench).into_iter().map(|outcome| match outcome {
+            Outcome::Written { context, .. }
+            | Outcome::Found { context, .. }
+            | Outcome::Unknown { write: Some((_, context)), .. } => !context.is_empty(),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(has_context.collect::<Vec<_>>(), [asker == CLIENT, asker == CLIENT, true]);
+    }
+}
+
+#[test]
+fn a_timed_out_write_has_an_unknown_outcome_and_leaves_hints() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let op = op_of(&bench.sent()[0].1);
+    bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
+    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Unknown { acks: 0, .. }]));
+    let kept = bench.sent();
+    assert!(kept.len() == 3 - 1 && kept.iter().all(|(_, sent)| matches!(sent, Message::Hint { .. })));
+    assert!(coordinator.is_empty());
+}
+
+/// If the coordinator crashed before the sync, it would have no record of a write that other nodes had received,
+/// and its next write to the key would need another spare actor.
+#[test]
+fn a_write_with_a_spare_actor_is_sent_only_after_a_local_sync() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    bench.shared.identity.generation = Generation::nth(2);
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let op = op_of(&bench.sent()[0].1);
+    // No other replica answers the query about earlier writes.
+    bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
+    assert!(bench.out.facts.contains(&Fact::SpareActorUsed));
+    assert_eq!(bench.sent(), [], "a write that is only in memory must not be sent");
+    for (node, reply) in bench.sync() {
+        let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
+        bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
+    }
+    let sent = bench.sent();
+    assert_eq!(sent.iter().filter(|(_, sent)| matches!(sent, Message::Store { .. })).count(), 2, "{sent:?}");
+}
+
+/// The client must not receive a value that could be lost if a single replica crashed.
+#[test]
+fn a_read_repairs_a_stale_replica_before_it_answers() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+    let asked = bench.sent();
+    let (op, fresh) = (op_of(&asked[0].1), asked[0].0);
+    let held = Held::Siblings(Arc::new(written("value")));
+    bench.act(|replica, ctx| coordinator.reads.on_fetched(op, fresh, held, replica, ctx));
+    assert!(outcomes(&mut bench).is_empty(), "the client must wait until a second replica has the value");
+    for (node, reply) in bench.sync() {
+        let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
+        bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
+    }
+    let outcomes = outcomes(&mut bench);
+    assert!(matches!(outcomes.as_slice(), [Outcome::Found { values, .. }] if values.len() == 1));
+}
+
+#[test]
+fn a_write_received_by_a_non_replica_is_forwarded_once() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
+    let key = bench.key(false);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let sent = bench.sent();
+    assert_eq!(sent.len(), 1);
+    assert!(bench.others(&key).contains(&sent[0].0));
+    let (op, other) = (op_of(&sent[0].1), bench.others(&key).into_iter().find(|&node| node != sent[0].0));
+    let answer = Outcome::Rejected(Rejection::Overflow);
+    for node in [other.expect("three replicas"), sent[0].0] {
+        assert!(outcomes(&mut bench).is_empty());
+        let answer = Some(answer.clone());
+        bench.act(|_, ctx| coordinator.forwards.on_forwarded(op, node, answer, ctx));
+    }
+    assert_eq!(outcomes(&mut bench), [answer]);
+}
+
+/// Without a limit, nodes with different layouts could forward a request in a loop forever.
+#[test]
+fn a_write_is_forwarded_a_bounded_number_of_times() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
+    let key = bench.key(false);
+    for hops in [HOPS_MAX - 1, HOPS_MAX] {
+        let request = Request { key: key.clone(), command: put(), options: Options::default(), id: None };
+        bench.act(|replica, ctx| {
+            let zone = ctx.zone().clone();
+            coordinator.begin(CLIENT, Way::forwarded(hops), &zone, request, replica, ctx);
+        });
+        assert_eq!(bench.sent().len(), usize::from(hops < HOPS_MAX));
+    }
+    let refused = Rejection::NO_COORDINATOR;
+    assert_eq!(outcomes(&mut bench), [Outcome::Rejected(refused)]);
+}
+
+#[test]
+fn a_full_coordinator_evicts_answered_operations() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    bench.shared.config.limits.ops_max = 1;
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+    let asked = bench.sent();
+    let (op, alive, dead) = (op_of(&asked[0].1), asked[0].0, asked[1].0);
+    bench.act(|replica, ctx| coordinator.on_fetched(op, alive, Held::Digest(None), replica, ctx));
+    assert_eq!((outcomes(&mut bench).len(), coordinator.len()), (1, 1));
+
+    begin(&mut coordinator, &mut bench, &key, put());
+    assert_eq!(outcomes(&mut bench), [], "the read should be evicted to make room for the write");
+    let op = op_of(&bench.sent()[0].1);
+    begin(&mut coordinator, &mut bench, &key, put());
+    assert_eq!(
+        outcomes(&mut bench),
+        [Outcome::Rejected(Rejection::Overloaded)],
+        "no operation should be evicted"
+    );
+    for node in [alive, bench.shared.identity.node] {
+        bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));
+    }
+    begin(&mut coordinator, &mut bench, &key, put());
+    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { .. }]));
+    let is_hint = |sent: &Message| matches!(sent, Message::Hint { target, .. } if *target == dead);
+    assert!(bench.sent().iter().any(|(_, sent)| is_hint(sent)), "the write must leave a hint");
+    assert!(!bench.shared.timers.has_op_before(OpId(op.0 + 1)), "the deadlines must be cancelled");
+}
+
+#[test]
+fn a_stopping_node_answers_every_client() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, put());
+    begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+    bench.act(|_, ctx| coordinator.abandon(ctx));
+    let outcomes = outcomes(&mut bench);
+    assert!(matches!(outcomes[0], Outcome::Unknown { .. }));
+    assert_eq!((&outcomes[1..], coordinator.len()), (&[Outcome::Rejected(Rejection::Stopping)][..], 0));
+}
+
+/// Each further stand-in would cost a sync and a later hand-off.
+#[test]
+fn a_write_asks_only_as_many_stand_ins_as_its_quorum_needs() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
+    let key = bench.key(true);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let op = op_of(&bench.sent()[0].1);
+    bench.act(|replica, ctx| coordinator.on_stored(op, ctx.me(), Some(Ack::OnDisk), None, replica, ctx));
+    bench.pass(Duration::from_millis(200));
+    bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
+    assert_eq!(bench.sent().iter().filter(|(_, sent)| matches!(sent, Message::Hint { .. })).count(), 1);
+}
+
+fn forward(coordinator: &mut Coordinator, bench: &mut Bench, op: u64, life: Generation) -> Vec<Message> {
+    let (key, options) = (bench.key(true), Options::from(Consistency::default()));
+    let request = Request { key, command: put(), options, id: None };
+    let forwarding = Forwarding { op: OpId(op), life, hops: 1, zone: Zone("z".into()), request };
+    let (generation, layout) = (Generation::nth(1), bench.placement.id());
+    let sender = Sender { node: NodeId(2), generation, layout, version: DEADLINES_SINCE };
+    bench.act(|replica, ctx| coordinator.on_forward(sender, forwarding, None, replica, ctx));
+    bench.sent().into_iter().map(|(_, message)| message).collect()
+}
+
+#[test]
+fn a_process_that_has_raised_its_generation_still_takes_writes_for_the_previous_one() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let earlier = Generation::nth(0);
+    let sent = forward(&mut coordinator, &mut bench, 1, earlier);
+    assert!(matches!(sent[..], [Message::Forwarded { outcome: None, .. }]), "{sent:?}");
+    bench.shared.arrivals.previous = Some(earlier);
+    let sent = forward(&mut coordinator, &mut bench, 2, earlier);
+    assert!(matches!(sent[..], [Message::Store { .. }, Message::Store { .. }]), "{sent:?}");
+}
+
+#[test]
+fn a_replica_whose_disk_hangs_hands_writes_back() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let life = bench.shared.identity.generation;
+    assert_eq!(forward(&mut coordinator, &mut bench, 1, life).len(), 2);
+    bench.act(Replica::request_syncs).expect("the disk works");
+    bench.pass(Consistency::default().timeout.saturating_mul(2));
+    let outcome = Some(Box::new(Outcome::Rejected(Rejection::NO_COORDINATOR)));
+    assert_eq!(forward(&mut coordinator, &mut bench, 2, life), [Message::Forwarded { op: OpId(2), outcome }]);
+}
+
+/// Such a timeout comes from a query that precedes the write, so nothing has been applied.
+#[test]
+fn a_forwarded_write_that_is_rejected_with_a_timeout_goes_to_each_replica_once() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
+    let (key, mut asked) = (bench.key(false), Vec::new());
+    begin(&mut coordinator, &mut bench, &key, put());
+    let timeout = Outcome::Rejected(Rejection::Timeout { knob: Knob::W, answers: 1, needed: 2 });
+    while let [(node, message)] = &bench.sent()[..] {
+        asked.push(*node);
+        let outcome = Some(timeout.clone());
+        bench.act(|replica, ctx| coordinator.on_forwarded(op_of(message), *node, outcome, replica, ctx));
+    }
+    assert_eq!((asked.len(), outcomes(&mut bench)), (3, [timeout].into()));
+    assert!(bench.others(&key).iter().all(|node| asked.contains(node)));
+}
+
+/// Begins a strict delete, which first queries the other replicas. Returns the query and those replicas.
+fn query(coordinator: &mut Coordinator, bench: &mut Bench, key: &Bytes) -> (OpId, Vec<NodeId>) {
+    let options = Options { sloppy: Some(false), ..Options::default() };
+    let request = Request { key: key.clone(), command: Command::Delete { context: None }, options, id: None };
+    bench.act(|replica, ctx| {
+        coordinator.begin(CLIENT, Way::default(), &ctx.zone().clone(), request, replica, ctx);
+    });
+    let sent = bench.sent();
+    (op_of(&sent[0].1), sent.iter().map(|(node, _)| *node).collect())
+}
+
+#[test]
+fn a_replica_that_does_not_know_its_slot_yet_is_queried_again() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    let key = bench.key(true);
+    let (op, replicas) = query(&mut coordinator, &mut bench, &key);
+    for (node, held) in [(replicas[0], Held::Hints(Arc::default())), (replicas[1], Held::Refused)] {
+        bench.act(|replica, ctx| coordinator.on_fetched(op, node, held, replica, ctx));
+    }
+    bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
+    assert!(matches!(bench.sent()[..], [(node, Message::Fetch { .. })] if node == replicas[0]));
+    assert_eq!(outcomes(&mut bench), []);
+}
+
+#[test]
+fn a_write_is_forwarded_if_its_slot_moves_away_during_the_query() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
+    let key = bench.key(true);
+    let (op, replicas) = query(&mut coordinator, &mut bench, &key);
+    let others = bench.placement.layout().members()[1..].to_vec();
+    bench.placement = Placement::of(&Layout::new(2, 3, others).expect("a valid layout"));
+    let held = Held::Siblings(Arc::default());
+    bench.act(|replica, ctx| coordinator.on_fetched(op, replicas[0], held, replica, ctx));
+    assert!(matches!(bench.sent()[..], [(_, Message::Forward(_))]));
+    assert_eq!(outcomes(&mut bench), []);
+}
