@@ -135,6 +135,11 @@ impl Responses {
             || self.reads.punctuality(node).join(self.writes.punctuality(node)).exceeds(limit)
     }
 
+    /// Returns whether `node` took too long for its latest write, given this request `timeout`, or never answered it.
+    pub fn stores_late(&self, node: NodeId, timeout: Duration) -> bool {
+        self.writes.punctuality(node).exceeds(timeout.divided(ROUND_TRIPS))
+    }
+
     /// Returns when the unanswered probe of `node` was sent, if there is one.
     pub fn probed(&self, node: NodeId) -> Option<Instant> {
         self.probes.get(&node).map(|&(_, sent)| sent)

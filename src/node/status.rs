@@ -70,6 +70,11 @@ pub struct MemberStatus {
     /// Whether the node is up but does not reply to the reporting node, which hears of it only through other nodes or
     /// in one direction.
     pub has_broken_link: bool,
+    /// Whether the node is up but did not acknowledge the reporting node's latest write in time.
+    pub stores_late: bool,
+    /// Whether the node is up and takes part in a layout change, but has not reported that it knows the new layout. A
+    /// node whose disk is full or hangs cannot store a layout.
+    pub lacks_layout: bool,
     /// The nodes that are known to consider this node unresponsive. The list may include the reporting node.
     pub accusers: Vec<NodeId>,
     /// The number of slots that the node replicates; `None` if the node is not a member.
@@ -123,6 +128,9 @@ impl Look<'_> {
                 () => Reachability::Up,
             },
             has_broken_link: self.is_usable(card.node) && cluster.links.is_broken(card.node),
+            stores_late: self.is_usable(card.node)
+                && shared.responses.stores_late(card.node, shared.config.consistency.timeout),
+            lacks_layout: self.lacks_layout(card.node),
             accusers: cluster.view().accusers(card.node),
             slots: self.placement().and_then(|placement| {
                 placement.layout().member(card.node).map(|_| owned.get(&card.node).copied().unwrap_or(0))
@@ -230,6 +238,17 @@ impl Look<'_> {
             .filter(|card| !force::has_vote(card, placement.layout(), view))
             .map(|card| card.node)
             .collect()
+    }
+
+    fn lacks_layout(self, node: NodeId) -> bool {
+        let standing = self.cluster.view().standing(node);
+        let is_behind = |placement: &Placement| {
+            placement.history().is_changing()
+                && placement.member(node).is_some()
+                && placement.id().is_newer_than(standing.whole)
+        };
+        // A node that is fetching data reports an older layout until it has finished.
+        self.is_usable(node) && standing.transfer.is_none() && self.placement().is_some_and(is_behind)
     }
 
     /// Returns whether the cluster has reached its limit of layouts in force, which blocks every further change.

@@ -271,3 +271,35 @@ fn an_abort_that_would_abandon_a_majority_of_the_new_replicas_must_be_forced() {
     assert!(abort(false).is_err_and(|error| error.contains("n4 n5 may have acknowledged writes")));
     assert!(abort(true).is_ok());
 }
+
+#[test]
+fn the_status_names_a_member_whose_disk_hangs_or_cannot_store_a_layout() {
+    let mut table = Table::new(3);
+    table.fill(20, "v");
+    let marked = |table: &Table, flag: &str| -> Vec<u64> {
+        let (reply, _) = status(table);
+        (1..=4).filter(|&node| reply["members"][node as usize - 1][flag] == true).collect()
+    };
+    assert_eq!(marked(&table, "stores_late"), [0; 0]);
+
+    table.slow_disks.insert(2);
+    table.fill(20, "w");
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert_eq!(marked(&table, "stores_late"), [2], "{text}");
+    assert!(text.contains("not stored in time by n2:"), "{text}");
+    table.release_syncs(2, Ok(()));
+
+    table.disks.get_mut(&3).expect("a disk").set_capacity(Some(0));
+    table.add(4);
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert_eq!(marked(&table, "lacks_layout"), [3], "{text}");
+    assert!(text.contains("stored the new layout: n3."), "{text}");
+
+    table.disks.get_mut(&3).expect("a disk").set_capacity(None);
+    table.advance(A_WHILE);
+    table.fill(20, "x");
+    let (_, text) = status(&table);
+    assert_eq!((marked(&table, "stores_late"), marked(&table, "lacks_layout")), (vec![], vec![]), "{text}");
+}

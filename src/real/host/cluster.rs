@@ -73,6 +73,8 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "host": member.site.host.as_ref().map(ToString::to_string),
                 "state": member.state.name(),
                 "broken_link": member.has_broken_link,
+                "stores_late": member.stores_late,
+                "lacks_layout": member.lacks_layout,
                 "accused_by": names(&member.accusers),
                 "version": member.version,
                 "slots": member.slots,

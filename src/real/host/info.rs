@@ -208,6 +208,8 @@ mod tests {
             site: Zone("z".into()).into(),
             state,
             has_broken_link: false,
+            stores_late: false,
+            lacks_layout: false,
             accusers: Vec::new(),
             slots: Some(7),
             is_fetching: false,

@@ -285,12 +285,20 @@ fn doubts(members: &[Value]) -> String {
         let (node, accusers) = (text(&member["node"]), spaced(&member["accused_by"])?);
         Some(format!("{node} is unresponsive according to {accusers}\n"))
     });
-    let apart =
-        members.iter().filter(|member| member["broken_link"] == true).map(|member| member["node"].clone());
-    let apart = spaced(&apart.collect()).map(|nodes| {
+    let apart = marked(members, "broken_link").map(|nodes| {
         format!("this node gets no replies from {nodes}, although they are up: check the network in both directions\n")
     });
-    silent.into_iter().chain(apart).chain(accused).collect()
+    let late = marked(members, "stores_late").map(|nodes| {
+        format!("this node's latest write was not stored in time by {nodes}: check their disks and logs\n")
+    });
+    silent.into_iter().chain(apart).chain(late).chain(accused).collect()
+}
+
+/// Returns the names of the members whose `flag` is true, if there are any.
+fn marked(members: &[Value], flag: &str) -> Option<String> {
+    spaced(
+        &members.iter().filter(|member| member[flag] == true).map(|member| member["node"].clone()).collect(),
+    )
 }
 
 /// Describes the limit that keeps another layout from taking effect, if there is one.
@@ -308,6 +316,12 @@ fn change(reply: &Value) -> String {
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
     let mut out = format!("changing: data is moving to {}\n", names.join(", "));
+    if let Some(nodes) = marked(members, "lacks_layout") {
+        out += &format!(
+            "not yet known to have stored the new layout: {nodes}. If this lasts, it holds up the change: check \
+             their disks and logs\n"
+        );
+    }
     if spaced(&reply["missing_majority"]).is_some() && limit.is_none() {
         return out;
     }
