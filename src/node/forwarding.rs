@@ -7,7 +7,7 @@
 //! The sender first states that time by its wall clock, which costs no round trip. If the write appears to be late, the
 //! clocks may merely differ, so the recipient asks the sender and includes a reading of its own monotonic clock. A
 //! sender that is still waiting adds its remaining time to that reading and sends the write again. Wall clocks that
-//! disagree thus cost a round trip, but never cause a write to fail. If the sender's clock is *ahead*, the recipient
+//! disagree thus cost only a round trip. If the sender's clock is *ahead*, the recipient
 //! can accept a write that is late by up to the difference.
 
 use crate::base::codec::{Decode, Encode};

@@ -150,6 +150,7 @@ impl Outcome {
 pub struct Sources {
     /// The number of replicas that contributed to the result and have the whole result on disk. If this number is less
     /// than R, stand-ins made up the difference, and the result may be missing writes held only by the absent replicas.
+    /// During a layout change, this is the lowest number in any of the key's replica sets.
     pub replicas: u8,
     /// The number of nodes that keep hints for the key's replicas but did not send those hints in time.
     pub unheard: u8,

@@ -122,7 +122,7 @@ impl Node {
         } else if self.cluster.is_outdated(from) {
             self.cluster.on_stale(from.node, &message, env.out);
         } else {
-            self.cluster.hear_of(from.layout, from.node, env.out);
+            self.cluster.on_header(from, env.out);
             self.on_message(from, message, env);
         }
     }

@@ -21,7 +21,7 @@
 //! message. Finally, [`Message::is_valid`] checks the message's contents before the message reaches the node.
 //!
 //! Nodes running adjacent versions are compatible ([upgrades](crate::manual::upgrades)). No negotiation is needed: a
-//! node learns a peer's version from its gossip and sends a new kind of message only to a peer that supports it.
+//! node learns a peer's version from its frames and sends a new kind of message only to a peer that supports it.
 
 use core::fmt;
 

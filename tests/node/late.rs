@@ -1,6 +1,6 @@
 //! Tests with forwarded writes that arrive late, or that seem late because the nodes' wall clocks differ.
 
-use kvsim::base::id::RequestId;
+use kvsim::base::id::{NodeId, RequestId};
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
@@ -86,6 +86,29 @@ fn a_suspension_reveals_a_late_write_even_if_the_senders_clock_is_ahead() {
 }
 
 #[test]
+fn a_suspended_sender_does_not_resend_a_write_that_has_expired() {
+    let (mut table, sender, recipient) = cluster();
+    table.ask(sender, put("key", "late"));
+    table.intercept();
+    table.put_to_sleep(sender);
+    table.advance(Duration::from_secs(20));
+    table.put(recipient, "key", "last");
+    table.wake(sender);
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.get(recipient, "key").0, ["last"]);
+}
+
+#[test]
+fn a_write_has_a_deadline_again_as_soon_as_a_closed_connection_has_been_replaced() {
+    let (mut table, sender, recipient) = cluster();
+    table.step(sender, Input::PeerClosed { node: NodeId(recipient) });
+    table.deliver();
+    table.get(sender, "key");
+    table.put(sender, "key", "second");
+    assert!(matches!(last_forward(&table), (to, Message::ForwardUntil(..)) if to == recipient));
+}
+
+#[test]
 fn the_previous_version_receives_no_deadline_and_no_question() {
     let (mut table, sender, recipient) = cluster();
     table.old_builds.extend([sender, recipient]);
@@ -93,11 +116,15 @@ fn the_previous_version_receives_no_deadline_and_no_question() {
     table.delivered.clear();
     table.put_to_sleep(recipient);
     table.ask(sender, put("key", "late"));
+    let (from, message) = table.intercept();
+    assert!(matches!(message, Message::Forward(_)));
     table.advance(Duration::from_secs(20));
     table.wake(recipient);
-    assert!(
-        table.count(Fact::ForwardQuestioned) > 0 && matches!(last_forward(&table).1, Message::Forward(_))
-    );
+    // The recipient has rejected the resent copies, and must remember that when the first copy arrives.
+    table.advance(Duration::from_secs(1));
+    table.step(recipient, Input::Peer { from, message });
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.get(recipient, "key").0, ["first"]);
     assert!(!table.delivered.iter().any(|(.., message)| matches!(message, Message::DeadlineWanted { .. })));
 }
 

@@ -260,7 +260,7 @@ impl Cluster {
     pub fn on_gossip(&mut self, sender: Sender, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
         let from = sender.node;
         let changes = self.view.merge(from, gossip, env.now.mono);
-        self.view.note_version(from, Some(sender.version));
+        self.note_version(sender);
         // A reply begins by describing the node that asked for it.
         if !gossip.wants_reply
             && gossip.others.first().is_some_and(|news| news.card.node == self.view.own_news().card.node)
@@ -305,6 +305,18 @@ impl Cluster {
     /// would close this node's connection on receiving a new kind of message.
     pub fn on_closed(&mut self, node: NodeId) {
         self.view.note_version(node, None);
+    }
+
+    /// Learns a peer's version and layout from the header of one of its frames.
+    pub fn on_header(&mut self, from: Sender, out: &mut Outbox) {
+        self.note_version(from);
+        self.hear_of(from.layout, from.node, out);
+    }
+
+    fn note_version(&mut self, from: Sender) {
+        if self.view.version(from.node) != Some(from.version) {
+            self.view.note_version(from.node, Some(from.version));
+        }
     }
 
     /// Asks `from` for the layouts in force if its reported `layout` is the newest so far.

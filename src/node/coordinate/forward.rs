@@ -118,6 +118,12 @@ impl Forward {
         }
     }
 
+    /// Returns whether the write may be sent again. After a suspension of this node, the deadline may have passed even
+    /// though its timer has not fired yet.
+    fn may_resend(&self, ctx: &Context) -> bool {
+        self.own_life == ctx.identity.generation && ctx.now.mono < self.deadline
+    }
+
     /// Sends the write. `asked` is the reading of the recipient's clock if the recipient has asked for a deadline.
     fn send(&self, op: OpId, asked: Option<ClockReading>, ctx: &mut Context) {
         let (zone, request) = (self.zone.clone(), self.request.clone());
@@ -195,7 +201,7 @@ impl Forwards {
         let Some(forward) = self.open.get_mut(&op) else { return };
         ctx.note_absent(forward.to, forward.started);
         let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
-        if forward.own_life == ctx.identity.generation && !is_queued {
+        if forward.may_resend(ctx) && !is_queued {
             ctx.fact(Fact::ForwardedAgain);
             forward.send(op, None, ctx);
         }
@@ -204,12 +210,9 @@ impl Forwards {
 
     /// Answers a replica that has asked whether this node is still waiting for a write.
     pub fn confirm(&self, op: OpId, node: NodeId, asked: ClockReading, ctx: &mut Context) {
-        let is_awaited = |forward: &&Forward| {
-            forward.to == node
-                && forward.own_life == ctx.identity.generation
-                && ctx.now.mono < forward.deadline
-        };
-        if let Some(forward) = self.open.get(&op).filter(is_awaited) {
+        if let Some(forward) =
+            self.open.get(&op).filter(|forward| forward.to == node && forward.may_resend(ctx))
+        {
             ctx.fact(Fact::ForwardConfirmed);
             forward.send(op, Some(asked), ctx);
         }

@@ -238,15 +238,14 @@ impl Coordinator {
             // Repeating a read is harmless, and its result may be too large to remember.
             return self.begin(asker, way, &zone, request, replica, ctx);
         }
-        if may_be_late {
+        if may_be_late && sender.version >= DEADLINES_SINCE {
             ctx.fact(Fact::ForwardQuestioned);
-            // An older sender that is still waiting resends the write by itself.
-            if sender.version >= DEADLINES_SINCE {
-                ctx.send(sender.node, Message::DeadlineWanted { op, asked: ClockReading::of(ctx.now.mono) });
-            }
-            return;
+            return ctx
+                .send(sender.node, Message::DeadlineWanted { op, asked: ClockReading::of(ctx.now.mono) });
         }
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
+            // An older sender cannot be asked. The recorded rejection also stops the copies that are still queued.
+            Arrival::New if may_be_late => answer(asker, Outcome::Rejected(Rejection::NO_COORDINATOR), ctx),
             Arrival::New => self.begin(asker, way, &zone, request, replica, ctx),
             Arrival::Known => ctx.fact(Fact::ForwardRepeated),
             Arrival::Answered(outcome) => {

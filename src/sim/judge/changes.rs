@@ -61,7 +61,10 @@ impl Changes {
     /// Records that a node now uses `placement`. If that ends a change, returns the placement from before the change.
     pub fn note(&mut self, placement: &Placement, now: Instant) -> Option<Placement> {
         let (layouts, id) = (placement.history().layouts(), placement.id());
-        let oldest = || Placement::during(&History::from(layouts[0].clone()), Some(placement));
+        let oldest = || match layouts {
+            [_] => Some(placement.clone()),
+            _ => Placement::during(&History::from(layouts[0].clone()), Some(placement)),
+        };
         self.settled = self.settled.take().or_else(oldest);
         let settled = self.settled.as_ref()?.id();
         if !id.is_newer_than(settled) {

@@ -18,6 +18,11 @@ const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;
 
+std::thread_local! {
+    /// The chunk that stands for all appended zeros. Each thread has its own, so threads do not contend for its count.
+    static ZEROS: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
+}
+
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Content {
     groups: Vec<Arc<Vec<Chunk>>>,
@@ -65,12 +70,17 @@ impl Content {
         Arc::make_mut(self.groups.get_mut(index / GROUP)?).get_mut(index % GROUP)
     }
 
-    /// Returns the last chunk. If that chunk is full, appends a new one and returns it instead.
-    fn last_mut(&mut self) -> &mut Chunk {
+    /// Returns the last group. If that group is full, appends a new one and returns it instead.
+    fn last_group(&mut self) -> &mut Vec<Chunk> {
         if self.groups.last().is_none_or(|group| group.len() == GROUP && is_full(&group[GROUP - 1])) {
             self.groups.push(Arc::new(Vec::with_capacity(GROUP)));
         }
-        let group = Arc::make_mut(self.groups.last_mut().expect("at least one group exists"));
+        Arc::make_mut(self.groups.last_mut().expect("at least one group exists"))
+    }
+
+    /// Returns the last chunk. If that chunk is full, appends a new one and returns it instead.
+    fn last_mut(&mut self) -> &mut Chunk {
+        let group = self.last_group();
         if group.last().is_none_or(is_full) {
             group.push(Arc::default());
         }
@@ -112,11 +122,11 @@ impl Content {
 
     /// Appends zeros. Chunks that consist entirely of appended zeros share a single allocation.
     pub fn append_zeros(&mut self, len: usize) {
-        let zeros: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
+        let zeros = ZEROS.with(Chunk::clone);
         let head = len.min((self.len().next_multiple_of(CHUNK) - self.len()) as usize);
         self.append(&zeros[..head]);
         for _ in 0..(len - head) / zeros.len() {
-            *self.last_mut() = zeros.clone();
+            self.last_group().push(zeros.clone());
         }
         self.append(&zeros[..(len - head) % zeros.len()]);
     }
