@@ -300,7 +300,7 @@ impl Look<'_> {
     /// Returns the orders that roll back the change in progress, or `None` if there is nothing to roll back.
     pub fn abort(self) -> Option<Orders> {
         let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));
-        (orders != Orders::default()).then_some(orders)
+        (!orders.is_empty()).then_some(orders)
     }
 
     /// Returns the layout that an operator's orders would produce, or `None` if they would currently have no effect.

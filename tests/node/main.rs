@@ -16,6 +16,7 @@ mod lifetime;
 mod listing;
 mod membership;
 mod names;
+mod orders;
 mod overload;
 mod quorum;
 mod reads;

@@ -76,6 +76,20 @@ fn a_hot_slot_is_reported_to_every_node_and_adds_no_member() {
 }
 
 #[test]
+fn a_suspension_does_not_count_as_a_period_of_steady_load() {
+    let mut table = table(Join::Auto);
+    overload(&mut table, |number| format!("k{number}"));
+    table.advance(Duration::from_secs(10));
+    assert_eq!(size(&table), Some(4));
+    // The cluster is now idle. All nodes are suspended together, so none of them suspects another.
+    table.now += SHRINK_AFTER;
+    table.advance(Duration::from_secs(10));
+    assert_eq!(size(&table), Some(4));
+    table.advance(SHRINK_AFTER.saturating_mul(2));
+    assert_eq!(size(&table), Some(3));
+}
+
+#[test]
 fn an_operators_change_pauses_the_policy_even_if_every_node_restarts() {
     let mut table = table(Join::Auto);
     table.step(3, Input::Order(Orders::of(NodeId(4), Order::Join)));

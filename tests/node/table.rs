@@ -244,6 +244,26 @@ impl Table {
         }
     }
 
+    /// Runs until a frame from `node` that matches `is_last` has been delivered, and crashes the node at that moment.
+    pub fn crash_after(&mut self, node: u64, is_last: impl Fn(&Message) -> bool) -> Config {
+        let deadline = self.now + Duration::from_secs(60);
+        loop {
+            assert!(self.now < deadline, "node {node} never sent the frame");
+            let Some((source, to, from, message)) = self.wire.pop_front() else {
+                let next = self.nodes.iter().filter_map(|(&id, node)| Some((node.next_wake()?, id))).min();
+                let (at, id) = next.expect("a node has a timer");
+                self.now = self.now.max(at);
+                self.step(id, Input::Wake);
+                continue;
+            };
+            let is_end = source == node && is_last(&message);
+            self.step(to, Input::Peer { from, message });
+            if is_end {
+                return self.crash(node);
+            }
+        }
+    }
+
     /// Removes the oldest frame from the network and returns it.
     pub fn intercept(&mut self) -> (Sender, Message) {
         let (.., from, message) = self.wire.pop_front().expect("a frame is in flight");

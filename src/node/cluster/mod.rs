@@ -18,6 +18,7 @@ pub mod scaling;
 pub mod seed;
 pub mod testimony;
 pub mod turn;
+pub mod unfinished;
 pub mod witness;
 
 use alloc::boxed::Box;
@@ -38,6 +39,7 @@ use crate::node::cluster::plan::{IsSilent, Order, Orders};
 use crate::node::cluster::scaling::Scaling;
 use crate::node::cluster::seed::Seed;
 use crate::node::cluster::turn::{Role, Turn};
+use crate::node::cluster::unfinished::Unfinished;
 use crate::node::cluster::witness::Witness;
 use crate::node::config::Config;
 use crate::node::fact::Fact;
@@ -86,6 +88,7 @@ pub struct Cluster {
     ignored: LayoutId,
     proposer: Proposer,
     turn: Turn,
+    unfinished: Unfinished,
     orders: Orders,
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
@@ -147,6 +150,7 @@ impl Cluster {
             notes,
             proposer: Proposer::default(),
             turn: Turn::default(),
+            unfinished: Unfinished::default(),
             orders: Orders::default(),
             scaling: Scaling::default(),
             met: Vec::new(),
@@ -612,19 +616,22 @@ impl Cluster {
         let (me, is_automatic) = (identity.node, config.join != Join::Manual);
         self.orders.updates =
             self.orders.updates && !plan::changed(me, placement.layout(), &self.view).is_empty();
-        let mut orders =
+        let resize =
             if is_automatic { self.scaling.due(me, placement, &self.view) } else { Orders::default() };
+        let mut orders = resize.clone();
         orders.add(self.orders.clone());
         let next = |orders: &Orders, role| plan::next(me, placement, orders, role, &self.view, is_silent);
         let is_due = || next(&Orders::default(), Role::Leads).is_some_and(|next| next.is_ok());
         let role =
             if is_automatic { self.turn.round(me, placement, &self.view, is_due) } else { Role::Manual };
-        match next(&orders, role) {
-            Some(Ok(next)) => {
-                self.proposer.propose(identity.node, identity.generation, placement.layout(), next)
-            }
-            Some(Err(_)) | None => Messages::new(),
-        }
+        let wanted = match next(&orders, role).and_then(Result::ok) {
+            Some(layout) if self.orders.are_split_by(&layout) => next(&resize, role).and_then(Result::ok),
+            wanted => wanted,
+        };
+        let unfinished = self.unfinished.round(me, placement.layout(), &self.notes.vote, &self.view);
+        wanted.or(unfinished).map_or_else(Messages::new, |next| {
+            self.proposer.propose(me, identity.generation, placement.layout(), next)
+        })
     }
 
     /// Returns whether this node is eligible to vote on the next layout.

@@ -16,7 +16,7 @@ use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
 use crate::node::cluster::turn::Role;
 use crate::ring::history::History;
-use crate::ring::layout::{Layout, LayoutError, LayoutId, Member};
+use crate::ring::layout::{CAPACITY_SUM_MAX, Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
 
 /// A predicate that reports whether the given generation of a node has recently failed to respond to this node.
@@ -55,8 +55,11 @@ pub struct Orders {
     pub updates: bool,
     /// Whether these orders cancel all earlier pending orders.
     pub withdraws: bool,
-    /// The layout on which the operator has based these orders. They lapse if another layout takes effect first.
+    /// The layout on which the operator has based these orders. Such orders are carried out together or not at all, and
+    /// they lapse if another layout takes effect first.
     pub basis: Option<LayoutId>,
+    /// Whether these orders abort a change. They lapse if the change ends first.
+    pub aborts: bool,
 }
 
 impl Orders {
@@ -74,7 +77,8 @@ impl Orders {
         let left =
             oldest.nodes().filter(|&node| newest.member(node).is_none()).map(|node| (node, Order::Join));
         let n = (oldest.n != newest.n).then_some(oldest.n);
-        Orders { nodes: joined.chain(left).collect(), n, ..Orders::default() }
+        let basis = Some(newest.id());
+        Orders { nodes: joined.chain(left).collect(), n, basis, aborts: true, ..Orders::default() }
     }
 
     /// Adds newer orders, which supersede older orders for the same nodes.
@@ -86,16 +90,28 @@ impl Orders {
         self.nodes.extend(newer.nodes);
         self.n = newer.n.or(self.n);
         self.updates |= newer.updates;
-        (self.gone, self.basis) = (newer.gone, newer.basis);
+        (self.gone, self.basis, self.aborts) = (newer.gone, newer.basis, newer.aborts);
     }
 
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty() && self.n.is_none() && self.gone.is_empty() && !self.updates
     }
 
+    /// Returns the first per-node order that `layout` does not carry out.
+    pub fn unmet(&self, layout: &Layout) -> Option<(NodeId, Order)> {
+        let mut orders = self.nodes.iter().map(|(&node, &order)| (node, order));
+        orders.find(|&(node, order)| layout.member(node).is_some() == order.leaves())
+    }
+
+    /// Returns whether `layout` would carry out only a part of orders that belong together.
+    pub fn are_split_by(&self, layout: &Layout) -> bool {
+        self.basis.is_some() && (self.unmet(layout).is_some() || self.n.is_some_and(|n| n != layout.n))
+    }
+
     /// Removes orders that are already satisfied by the layouts in force, or that have lapsed.
     pub fn forget_done(&mut self, placement: &Placement) {
-        if self.basis.is_some_and(|basis| basis != placement.id()) {
+        let is_too_late = self.aborts && !placement.history().is_changing();
+        if is_too_late || self.basis.is_some_and(|basis| basis != placement.id()) {
             // A node that has left may yet have to be given up.
             self.nodes.retain(|&node, order| *order == Order::ForceLeave && is_awaited(node, placement));
             *self = Orders { nodes: core::mem::take(&mut self.nodes), ..Orders::default() };
@@ -183,11 +199,11 @@ pub fn next(
                 *member = in_seat_of(member, card);
             }
         } else if is_ordered || is_automatic && standing.join != Join::Manual {
+            // The newcomer may be running at the address of a member that this node has not heard of yet.
+            let is_welcome = standing.join != Join::Spare && !view.has_unheard() && fits(card, &members);
             match members.iter_mut().find(|member| member.node != me && has_address(member, card, &known)) {
                 Some(member) if only_replaces && usable(member.node) => {}
-                // The newcomer may be running at the address of a member that this node has not heard of yet.
-                None if only_replaces
-                    || !is_ordered && (standing.join == Join::Spare || view.has_unheard()) => {}
+                None if only_replaces || !is_ordered && !is_welcome => {}
                 Some(member) => {
                     lost.push(member.node);
                     *member = in_seat_of(member, card);
@@ -206,6 +222,13 @@ pub fn next(
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
     Some(current.next(n, members, lost))
+}
+
+/// Returns whether a new member would keep the total capacity within its limit. A node that does not fit must be left
+/// out, because an invalid layout would block all other changes.
+fn fits(card: &Card, members: &[Member]) -> bool {
+    let taken: u64 = members.iter().map(|member| u64::from(member.capacity)).sum();
+    taken + u64::from(card.capacity) <= CAPACITY_SUM_MAX
 }
 
 /// Returns whether `node` is running at the address of a member that is down.
@@ -294,8 +317,10 @@ fn given_up(
         let is_gone = match orders.get(&node) {
             Some(Order::Leave) => !view.usable(node),
             // If a node has already left, the cluster abandons its data only when several observers agree that the node
-            // is down. Otherwise, even a brief pause would lose that data.
-            Some(Order::ForceLeave) if is_awaited(node, placement) => view.is_down(node),
+            // is down. Otherwise, even a brief pause would lose that data. A sole member has no second observer.
+            Some(Order::ForceLeave) if is_awaited(node, placement) => {
+                view.is_down(node) || placement.layout().members().len() == 1 && !view.usable(node)
+            }
             Some(Order::ForceLeave) => !view.usable(node) || is_silent(node, view.generation(node)),
             Some(Order::Join) | None => false,
         };

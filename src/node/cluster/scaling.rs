@@ -6,7 +6,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::{Duration, WallTime};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Join, Standing};
 use crate::member::load::{ClusterLoad, Trend};
 use crate::member::meter::LoadMeter;
@@ -28,6 +28,7 @@ const HOT_ROUNDS: u64 = 20;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Scaling {
     trend: Trend,
+    last_round: Instant,
     /// The ID of the layout evaluated in the last round, and the target number of members for its successor.
     wanted: (LayoutId, usize),
     /// The number of consecutive rounds in which this node has had a resize to propose.
@@ -66,7 +67,9 @@ impl Scaling {
             env.out.facts.push(Fact::SlotHot);
         }
         self.pause_left = self.notices.pause_left(env.now.wall);
-        if self.wanted.0 != placement.id() {
+        // A node that was suspended does not know whether the load has lasted.
+        let pause = env.now.mono.since(core::mem::replace(&mut self.last_round, env.now.mono));
+        if self.wanted.0 != placement.id() || pause > config.suspect_after {
             (self.trend, self.waited) = (Trend::default(), 0);
         }
         let load = self.load(me, placement, view);

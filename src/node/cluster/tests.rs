@@ -27,8 +27,12 @@ fn adopt(cluster: &mut Cluster, bench: &mut Bench, history: &History) -> Adopted
 }
 
 fn meet(cluster: &mut Cluster, bench: &mut Bench, node: u64, layout: LayoutId) {
+    hear(cluster, bench, card(node), 1, layout);
+}
+
+fn hear(cluster: &mut Cluster, bench: &mut Bench, card: Card, heartbeat: u64, layout: LayoutId) {
     let standing = Standing { whole: layout, join: Join::Auto, ..Standing::default() };
-    let sender = News { card: card(node), heartbeat: 1, keeps_for: Vec::new(), standing };
+    let sender = News { card, heartbeat, keeps_for: Vec::new(), standing };
     let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
     let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
     let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
@@ -183,23 +187,35 @@ fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
         let placement = cluster.placement().expect("the node is a member");
         plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false)
     };
-    let hear = |cluster: &mut Cluster, bench: &mut Bench, node: u64, at: u64| {
+    let hear_at = |cluster: &mut Cluster, bench: &mut Bench, node: u64, at: u64| {
         let card = Card { address: card(at).address, ..card(node) };
-        let standing = Standing { whole: history.id(), join: Join::Auto, ..Standing::default() };
-        let sender = News { card, heartbeat: bench.now.mono.0, keeps_for: Vec::new(), standing };
-        let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
-        let layout = history.id();
-        let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
-        let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-        cluster.on_gossip(sender_of(&gossip), &gossip, &mut bench.shared.rng, &mut env);
+        hear(cluster, bench, card, bench.now.mono.0, history.id());
     };
     for _ in 0..100 {
         bench.pass(Duration::from_secs(1));
-        hear(&mut cluster, &mut bench, 6, 6);
+        hear_at(&mut cluster, &mut bench, 6, 6);
         cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
     }
     assert_eq!(plan(&cluster), None, "node 6 must wait until the change completes");
-    hear(&mut cluster, &mut bench, 5, 2);
+    hear_at(&mut cluster, &mut bench, 5, 2);
     let next = plan(&cluster).expect("node 5 replaces node 2").expect("a valid layout");
     assert!(next.nodes().eq([1, 5].map(NodeId)) && next.is_lost(NodeId(2)));
+}
+
+#[test]
+fn a_node_that_would_exceed_the_total_capacity_does_not_keep_others_from_joining() {
+    let mut bench = Bench::new(1);
+    let mut cluster = founder(&mut bench, 1);
+    let only = Member::new(NodeId(1), card(1).site, 1, 1);
+    let history = History::from(Layout::new(1, 3, [only].into()).expect("a valid layout"));
+    adopt(&mut cluster, &mut bench, &history);
+    for node in 2..=19 {
+        let card = Card { capacity: if node < 19 { 1000 } else { 1 }, ..card(node) };
+        hear(&mut cluster, &mut bench, card, 1, history.id());
+    }
+    let placement = cluster.placement().expect("the node is a member");
+    let next =
+        plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false);
+    let next = next.expect("nodes are ready to join").expect("a valid layout");
+    assert!(next.nodes().eq((1..=17).chain([19]).map(NodeId)));
 }

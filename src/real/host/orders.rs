@@ -137,10 +137,9 @@ pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, S
         LayoutError::NoMembers => "ERR a cluster needs at least one member".into(),
         error => format!("ERR {error}"),
     })?;
-    for (&node, &order) in &orders.nodes {
-        if next.as_ref().is_none_or(|next| next.member(node).is_some() == order.leaves()) {
-            return Err(obstacle(node, order, look, status));
-        }
+    let first = orders.nodes.first_key_value().map(|(&node, &order)| (node, order));
+    if let Some((node, order)) = next.as_ref().map_or(first, |next| orders.unmet(next)) {
+        return Err(obstacle(node, order, look, status));
     }
     next.ok_or_else(|| lost_majority(look).unwrap_or_else(|| BUSY.into()))
 }

@@ -4,6 +4,7 @@ use std::vec::Vec;
 
 use crate::base::id::NodeId;
 use crate::node::cluster::plan::{Order, Orders, is_awaited};
+use crate::ring::placement::Placement;
 use crate::sim::judge::ghost;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
@@ -77,7 +78,8 @@ fn commit(world: &mut World, index: usize, by: usize) {
         nodes.iter().copied().filter(|&node| world.last_order_for(node) == Some(index)).collect::<Vec<_>>()
     });
     let n = action.replicas().filter(|_| world.last_order_of_n() == Some(index));
-    let orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
+    let basis = world.hosts()[by].node.as_ref().and_then(Core::placement).map(Placement::id);
+    let orders = Orders { updates: true, basis, ..edits(world, by, &join, &leave, n) };
     match world.hosts()[by].node.as_ref().is_some_and(|node| node.accepts(&orders)) {
         true => world.deliver_order(index, by, orders),
         false => world.repeat_order(index),

@@ -144,9 +144,7 @@ pub trait Inspect {
     /// Returns whether this node could carry out all of `orders` in its next proposal.
     fn accepts(&self, orders: &Orders) -> bool {
         let Some(Ok(next)) = self.node().look().after_orders(orders) else { return false };
-        self.is_member()
-            && self.force().is_none()
-            && orders.nodes.iter().all(|(&node, order)| next.member(node).is_none() == order.leaves())
+        self.is_member() && self.force().is_none() && orders.unmet(&next).is_none()
     }
 
     /// Returns this node's floor: every replica is known to have all writes from every series below the floor.
