@@ -309,3 +309,11 @@ fn a_user_restricted_to_prefixes_can_neither_access_nor_list_other_keys() {
     let Value::Array(users) = admin.call(&["ACL", "LIST"]) else { panic!("expected an array") };
     assert_eq!(users[1], Value::from("user shop on ~shop:* ~strong:shop:* &* +@read +@write"));
 }
+
+#[test]
+fn a_client_that_keeps_sending_without_authenticating_is_disconnected() {
+    let scratch = Scratch::new();
+    let node = lone(&scratch, "node", "password = 'secret'");
+    node.connect();
+    assert!(closed_after(node.client, &vec![b'\n'; 100_000]).is_empty());
+}

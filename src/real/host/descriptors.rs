@@ -5,7 +5,7 @@ use tracing::warn;
 
 use crate::base::limits::MEMBERS_MAX;
 
-/// The number of file descriptors that a member may need for its files and peer connections.
+/// The number of file descriptors that a member may need for its files, its peer connections, and evicted clients.
 const PER_MEMBER: u64 = 1024;
 /// The incoming peer connections that [`PER_MEMBER`] includes.
 const PEERS_MIN: usize = 256;

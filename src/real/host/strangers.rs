@@ -52,14 +52,19 @@ pub struct Stranger {
     expelled: oneshot::Receiver<()>,
 }
 
+/// Returns the network that counts as the origin of a connection. A host can usually choose any address in its /64
+/// network, so the whole network counts as one address.
+pub fn network_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
+}
+
 impl Strangers {
     /// Adds a new connection from `address` to the list of strangers.
     pub fn enter(&self, address: IpAddr) -> (Proof, Stranger) {
-        let network = match address.to_canonical() {
-            // A host can usually choose any address in its /64 network, so the whole network counts as one address.
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address => address,
-        };
+        let network = network_of(address);
         let (proof, proved) = oneshot::channel();
         let (expel, expelled) = oneshot::channel();
         let mut list = self.lock();

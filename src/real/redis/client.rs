@@ -35,6 +35,10 @@ const PIPELINE_MAX: usize = 128 << 20;
 pub const STALL: Duration = Duration::from_secs(30);
 /// The maximum time spent reading and discarding the rest of a rejected request.
 const DISCARDING: Duration = Duration::from_secs(1);
+/// The number of bytes that a client may send without authenticating.
+const UNAUTHENTICATED_MAX: usize = 4 * STRANGER_MAX;
+/// The number of bytes that fit in any client's receive buffer.
+const WINDOW: usize = 32 << 10;
 
 /// The server for one member's client connections.
 #[derive(Clone, Debug)]
@@ -76,6 +80,8 @@ impl Clients {
             used: 0,
             output: Vec::new(),
             written: 0,
+            sent: 0,
+            unauthenticated: 0,
             ended: false,
             rests_until: None,
         };
@@ -142,6 +148,10 @@ struct Connection {
     /// The encoded replies. The first `written` bytes have already been sent.
     output: Vec<u8>,
     written: usize,
+    /// The number of bytes sent over the whole connection.
+    sent: usize,
+    /// The number of bytes consumed since the client was last known to be authenticated.
+    unauthenticated: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
     /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes.
@@ -156,6 +166,9 @@ impl Connection {
             while self.turn()? {
                 tokio::task::yield_now().await;
             }
+            if !self.session.is_known() {
+                tokio::task::yield_now().await;
+            }
             let rest = self.session.rest();
             if !rest.is_zero() {
                 self.rests_until = Some(Instant::now() + rest);
@@ -164,8 +177,10 @@ impl Connection {
             let over = self.session.is_closing() || self.ended;
             if over && self.session.is_idle() && self.output.is_empty() {
                 end(&mut self.transport).await?;
-                let is_stopping = *stop.borrow();
-                return if self.ended || is_stopping { Ok(()) } else { discard(&mut self.transport).await };
+                // Further input would reset a closed connection, which destroys the replies that are still in the
+                // kernel's buffer. A node that is stopping waits only if there may be such replies.
+                let is_hurried = *stop.borrow() && self.sent <= WINDOW;
+                return if self.ended || is_hurried { Ok(()) } else { discard(&mut self.transport).await };
             }
             // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
             let is_full = self.input.len() - self.used >= self.ahead_max().max(self.session.needed());
@@ -220,6 +235,10 @@ impl Connection {
         loop {
             let taken = self.session.feed(&self.input[self.used..], self.output.len());
             self.used += taken;
+            self.unauthenticated = if self.session.is_known() { 0 } else { self.unauthenticated + taken };
+            if self.unauthenticated > UNAUTHENTICATED_MAX {
+                self.session.close();
+            }
             if self.used > until && self.long_pipeline.is_some() {
                 return Ok(true);
             }
@@ -268,6 +287,7 @@ impl Connection {
     fn wrote(&mut self, bytes: usize) {
         self.traffic.sent.add(bytes);
         self.written += bytes;
+        self.sent = self.sent.saturating_add(bytes);
         assert!(self.written <= self.output.len());
         if self.written == self.output.len() {
             self.output.clear();
@@ -334,6 +354,23 @@ mod tests {
         let mut reply = String::new();
         client.read_to_string(&mut reply).await.expect("the node replies and closes the connection");
         assert!(reply.starts_with("-ERR Protocol error"), "{reply}");
+    }
+
+    #[tokio::test]
+    async fn a_stopping_node_delivers_its_replies_even_if_the_client_sends_more() {
+        let (inbox, _outlet) = inbox::new();
+        let (stopping, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        let echo = format!("$65536\r\n{}\r\n", "x".repeat(1 << 16));
+        let pipeline = format!("*2\r\n$4\r\nECHO\r\n{echo}").repeat(8);
+        client.write_all(pipeline.as_bytes()).await.expect("the node keeps reading");
+        tokio::time::sleep(PATIENCE / 4).await;
+        stopping.send_replace(true);
+        tokio::time::sleep(PATIENCE / 4).await;
+        client.write_all(b"PING\r\n").await.expect("the connection is open");
+        let mut replies = String::new();
+        client.read_to_string(&mut replies).await.expect("the connection must not be reset");
+        assert!(replies.ends_with(&echo));
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::vec::Vec;
 
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::real::host::listen::Serve;
@@ -14,18 +14,25 @@ use crate::real::host::socket::Stream;
 use crate::real::host::strangers::{PATIENCE, Proof};
 use crate::real::redis::client::{Clients, STALL};
 
+/// The number of evicted connections that may be waiting for their threads to close them.
+const CLOSING_MAX: usize = 64;
+
 /// The server for the client port. It distributes new connections across the members in round-robin order.
 #[derive(Clone, Debug)]
 pub struct Dealer {
     /// Each member's runtime and server.
     members: Arc<[(Handle, Clients)]>,
     dealt: Arc<AtomicUsize>,
+    /// One permit per open socket. Without this limit, a flood of connections to a busy member would use up the
+    /// descriptors that the member needs for its files.
+    sockets: Arc<Semaphore>,
 }
 
 impl Dealer {
     pub fn new(members: Vec<(Handle, Clients)>) -> Dealer {
         assert!(!members.is_empty(), "a process must have at least one member");
-        Dealer { members: members.into(), dealt: Arc::default() }
+        let sockets = Arc::new(Semaphore::new(members[0].1.0.settings.clients_max + CLOSING_MAX));
+        Dealer { members: members.into(), dealt: Arc::default(), sockets }
     }
 }
 
@@ -49,6 +56,8 @@ impl Serve for Dealer {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
         async move {
+            // While this future waits, it still owns the socket, so an eviction closes the socket at once.
+            let Ok(socket) = self.sockets.acquire_owned().await else { return };
             let Ok(stream) = stream.into_std() else { return };
             // Dropping this future causes the `JoinSet` to abort the task, which closes the connection.
             let mut task = JoinSet::new();
@@ -56,6 +65,7 @@ impl Serve for Dealer {
                 if let Ok(stream) = Stream::from_std(stream) {
                     clients.converse(stream, proof, STALL, stop).await;
                 }
+                drop(socket);
             };
             task.spawn_on(conversation, &runtime);
             task.join_next().await;
@@ -65,5 +75,40 @@ impl Serve for Dealer {
     fn refusal(&self) -> &'static [u8] {
         self.members[0].1.0.traffic.refused.add(1);
         b"-ERR max number of clients reached\r\n"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::Address;
+    use crate::node::config::Config;
+    use crate::real::host::inbox;
+    use crate::real::host::listen::accept;
+    use crate::real::host::socket::{Listener, connect};
+    use crate::real::redis::server::{Server, Settings};
+    use std::string::ToString;
+    use tokio::io::AsyncReadExt;
+
+    #[tokio::test]
+    async fn a_busy_member_does_not_accumulate_evicted_sockets() {
+        // Nothing drives this runtime, so it never closes a socket.
+        let busy = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let (inbox, _outlet) = inbox::new();
+        let node = Config::new(Default::default(), Address("a:1".into()));
+        let server = Server::new(inbox, node.into(), Settings { clients_max: 2, ..Settings::default() });
+        let dealer = Dealer::new([(busy.handle().clone(), Clients(server))].into());
+        let listener = Listener::open("clients", ([127, 0, 0, 1], 0).into()).await.expect("a free port");
+        let address = listener.address().expect("the port is open").to_string();
+        let (_keep, stop) = watch::channel(false);
+        tokio::spawn(accept(listener, dealer, stop));
+        let mut clients = Vec::new();
+        for _ in 0..CLOSING_MAX + 10 {
+            clients.push(connect(&address, PATIENCE).await.expect("the port is open"));
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        let closed = tokio::time::timeout(PATIENCE, clients[CLOSING_MAX + 4].read(&mut [0])).await;
+        busy.shutdown_background();
+        assert!(closed.is_ok(), "the evicted socket is still open");
     }
 }

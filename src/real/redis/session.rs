@@ -44,6 +44,9 @@ use crate::real::redis::{info, options};
 /// The per-connection limit on both in-flight commands and in-flight requests. At this limit, the session stops reading
 /// commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
 const OPEN_MAX: usize = 128;
+/// The number of keys that a connection's concurrent tasks may access together. A task keeps what it has read in memory
+/// until it ends. A larger task runs alone.
+const TOUCHED_MAX: usize = 512;
 /// The number of input bytes after which the session sends its batch of requests. The inbox accepts or rejects a batch
 /// as a whole, so a batch must be small relative to the inbox's capacity.
 const BATCH_BYTES: usize = 64 << 10;
@@ -75,6 +78,8 @@ pub struct Session {
     keys: Keys,
     /// The number of requests in flight to the node.
     open: usize,
+    /// The number of keys accessed by the tasks that have started since the session last had no request in flight.
+    touched: usize,
     /// The requests that the current call to [`Session::feed`] has started but not yet sent.
     batch: Vec<Asked>,
     /// The number of requests in the previous batch. The next batch is likely to be the same size.
@@ -110,6 +115,7 @@ impl Session {
             pending: Pending::default(),
             keys: Keys::default(),
             open: 0,
+            touched: 0,
             batch: Vec::new(),
             batched: 0,
             needed: 1,
@@ -423,7 +429,7 @@ impl Session {
             }
             (Step::Exec, Some(transaction)) => {
                 let touches = transaction.touches(&self.watches);
-                if self.keys.conflict(&self.keys.claims(&touches)) {
+                if !self.has_room(touches.len()) || self.keys.conflict(&self.keys.claims(&touches)) {
                     return false;
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
@@ -498,10 +504,12 @@ impl Session {
 
     /// Starts a task that must first lock `lanes`. The lanes are shared with tasks on other connections.
     fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
-        let claims = self.keys.claims(&core::mem::take(&mut task.touches));
-        if !self.reserve(&claims) {
+        let touches = core::mem::take(&mut task.touches);
+        let claims = self.keys.claims(&touches);
+        if !self.has_room(touches.len()) || !self.reserve(&claims) {
             return false;
         }
+        self.touched += touches.len();
         self.open += 1;
         self.server.inbox.begun(1);
         let seq = self.pending.wait(self.dialect, Waiting::new(claims, None, 1));
@@ -521,6 +529,15 @@ impl Session {
             ticket.answer(Answer::Reply(running.await));
         });
         true
+    }
+
+    /// Returns whether a task that accesses this many keys may start. If not, it waits for all earlier commands.
+    fn has_room(&mut self, touches: usize) -> bool {
+        if self.open == 0 {
+            self.touched = 0;
+        }
+        self.waits_for_all = self.touched > 0 && self.touched + touches > TOUCHED_MAX;
+        !self.waits_for_all
     }
 
     /// Reserves a command's keys. Returns false if the command must wait for an earlier command.

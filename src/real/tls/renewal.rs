@@ -1,8 +1,10 @@
 //! [`Renewed`]: TLS settings that are reloaded when their files change.
 
 use std::boxed::Box;
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
@@ -13,6 +15,7 @@ use tokio_rustls::rustls::server::Acceptor;
 use tracing::{info, warn};
 
 use crate::real::host::socket::Stream;
+use crate::real::host::strangers::network_of;
 use crate::real::tls::pem::{Credentials, Files, PemError};
 use crate::real::tls::transport::Transport;
 
@@ -33,7 +36,12 @@ pub trait Settings: Sized + Send + 'static {
 
 /// A handle to the current settings. Clones share the same state.
 #[derive(Clone, Debug)]
-pub struct Renewed<S>(Arc<Mutex<Loaded<S>>>);
+pub struct Renewed<S> {
+    loaded: Arc<Mutex<Loaded<S>>>,
+    /// A queue for each network with handshakes in progress. Only the first handshake of a queue waits for `loaded`, so
+    /// a flood from one network does not hold up the others.
+    queues: Arc<Mutex<BTreeMap<IpAddr, Weak<Mutex<()>>>>>,
+}
 
 impl<S: Settings> Renewed<S> {
     /// Reads the files and passes their contents to `derive` to produce the initial settings.
@@ -45,7 +53,7 @@ impl<S: Settings> Renewed<S> {
         let settings = derive(&content)?;
         content.warn_if_outdated(S::OTHERS);
         let loaded = Loaded { files, seen: Instant::now(), settings, content: Ok(content) };
-        Ok(Renewed(Arc::new(Mutex::new(loaded))))
+        Ok(Renewed { loaded: Arc::new(Mutex::new(loaded)), queues: Arc::default() })
     }
 
     /// Calls `work` with the current settings.
@@ -56,15 +64,31 @@ impl<S: Settings> Renewed<S> {
         &self,
         work: impl FnOnce(&S) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let mut loaded = self.0.clone().lock_owned().await;
+        let mut loaded = self.loaded.clone().lock_owned().await;
         Ok(spawn_blocking(move || work(loaded.settings())).await?)
     }
 
     /// Completes the handshake initiated by the other end.
     pub async fn accept(&self, stream: Stream) -> io::Result<Transport> {
+        let network = network_of(stream.peer_addr()?.ip());
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let handshake = self.with(|settings| hello.into_stream(settings.accepting())).await?;
+        let handshake = self.in_turn(network, |settings| hello.into_stream(settings.accepting())).await?;
         Ok(Transport::Tls(Box::new(handshake.await?.into())))
+    }
+
+    /// Like [`Renewed::with`], but first waits for the earlier calls on behalf of `network`.
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        network: IpAddr,
+        work: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let mut queues = self.queues.lock().await;
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = queues.get(&network).and_then(Weak::upgrade).unwrap_or_default();
+        queues.insert(network, Arc::downgrade(&queue));
+        drop(queues);
+        let _first = queue.lock().await;
+        self.with(work).await
     }
 }
 

@@ -359,6 +359,15 @@ impl Bench {
 }
 
 #[tokio::test]
+async fn commands_that_keep_many_values_in_memory_do_not_run_together() {
+    let union = format!("SUNION{}\r\n", " s".repeat(200));
+    let transaction = format!("MULTI\r\n{}EXEC\r\n", "GET k\r\n".repeat(100));
+    assert_eq!(Bench::new().session.feed(union.repeat(3).as_bytes(), 0), 2 * union.len());
+    let input = union.repeat(2) + &union[..union.len() / 2] + "\r\n" + &transaction;
+    assert_eq!(Bench::new().session.feed(input.as_bytes(), 0), input.len() - "EXEC\r\n".len());
+}
+
+#[tokio::test]
 async fn a_command_with_several_steps_keeps_its_place_and_its_keys() {
     let mut bench = Bench::new();
     let input = b"KV.DEFAULTS R one W all\r\nKV.WITH R 2 DO GETSET k w\r\nPING\r\nGET k\r\n";
