@@ -155,6 +155,16 @@ fn a_directory_receives_one_backup_at_a_time_and_an_interrupted_backup_is_replac
 }
 
 #[test]
+fn a_finished_backup_is_not_mistaken_for_an_interrupted_one_because_of_its_name() {
+    let scratch = Scratch::new();
+    let (node, finished) = (alone(&scratch), scratch.0.join("backup.partial"));
+    back_up(&node, &finished);
+    let second = run(&["backup", text(&scratch.0.join("backup")), "--node", &node.client.to_string()]);
+    assert_fails(&second, "is not an interrupted backup");
+    assert!(verify(&finished).status.success());
+}
+
+#[test]
 fn a_backup_outlasts_an_overloaded_node() {
     let scratch = Scratch::new();
     let (node, target) = (alone(&scratch), scratch.0.join("backup"));

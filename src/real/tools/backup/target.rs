@@ -26,14 +26,18 @@ impl Target {
     /// Checks that `path` can receive a backup. Creates nothing.
     pub fn choose(path: &Path) -> io::Result<Target> {
         if path.symlink_metadata().is_ok() {
-            let is_usable = path.is_dir() && (path.join(UNFINISHED).exists() || is_vacant(path)?);
             let target = Target { path: path.into(), partial: path.into() };
-            return if is_usable && !target.is_taken() { Ok(target) } else { Err(taken(path)) };
+            return if is_free(path)? && !target.is_taken() { Ok(target) } else { Err(taken(path)) };
         }
         let name = path
             .file_name()
             .ok_or_else(|| error(ErrorKind::InvalidInput, path, "the path must end with a directory name"))?;
-        Ok(Target { path: path.into(), partial: path.with_file_name(format!("{}.partial", name.display())) })
+        let partial = path.with_file_name(format!("{}.partial", name.display()));
+        if partial.symlink_metadata().is_ok() && !is_free(&partial)? {
+            let what = "is not an interrupted backup: move it aside, or choose another directory";
+            return Err(error(ErrorKind::AlreadyExists, &partial, what));
+        }
+        Ok(Target { path: path.into(), partial })
     }
 
     /// Has `copy` write a backup to an empty directory, and publishes the result. If `copy` fails, removes its work.
@@ -148,6 +152,11 @@ impl Target {
 
 fn taken(path: &Path) -> io::Error {
     error(ErrorKind::AlreadyExists, path, "already exists: choose a new directory")
+}
+
+/// Returns whether `path` is a directory that is empty or holds an interrupted backup.
+fn is_free(path: &Path) -> io::Result<bool> {
+    Ok(path.is_dir() && (path.join(UNFINISHED).exists() || is_vacant(path)?))
 }
 
 /// Returns whether a directory is empty, apart from the mark and from what a new file system contains.
