@@ -174,6 +174,9 @@ pub trait Disk {
     /// cluster. The driver runs all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 
+    /// Discards any cached contents of a synced file, so that the next reads come from the device.
+    fn evict(&mut self, _file: FileName) {}
+
     /// Returns whether a sync is likely to complete. While the disk hangs, the node postpones blocking syncs that can
     /// wait.
     fn responds(&mut self) -> bool {

@@ -1,9 +1,13 @@
 //! Deletes expired keys to reclaim their disk space.
 //!
 //! Each replica's storage engine indexes its keys by expiry time. An expired key is deleted by its first responsive
-//! replica in ring order. That replica proceeds just as a client would: it first reads the key from a quorum, because a
-//! client may have extended the key's lifetime through other replicas. The replica then deletes only the versions that
-//! the read's context covers. As a result, a concurrent write survives, and the replicas need not agree on the time.
+//! replica in ring order. That replica proceeds just as a client would: it first reads the key, and then deletes only
+//! the versions that the read's context covers. As a result, a concurrent write survives, and the replicas need not
+//! agree on the time.
+//!
+//! The read involves every replica, because a client may have extended the key's lifetime through one replica and a
+//! stand-in. If a replica does not respond, the delete waits for it, but only for a [`TURN`] and only while the disk
+//! has room. After that, a quorum is enough.
 //!
 //! The index entry of a key may be earlier than the key's expiry time. When such an entry is due, the node moves it. A
 //! session whose lifetime is extended with every request therefore has only one entry.
@@ -22,6 +26,7 @@ use crate::node::replica::store::weight;
 use crate::node::replica::{Replica, keyspace};
 use crate::node::request::{Command, Options, Outcome, Request};
 use crate::node::timer::Timer;
+use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 use crate::storage::OnDamage;
 
@@ -31,19 +36,30 @@ const WINDOW_MIN: usize = 16;
 const SLOW: u64 = 8;
 /// How long each replica leaves an expired key to the replica before it, which may be unable to delete the key.
 const TURN: Duration = Duration::from_secs(3600);
+/// The disk usage, in percent, from which expired keys no longer wait for all their replicas.
+const CROWDED: u8 = 80;
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiredKeys {
-    /// The keys that are being read or deleted, each with the deadline of its operation.
-    open: BTreeMap<OpId, (Bytes, Instant)>,
+    /// The keys that are being read or deleted.
+    open: BTreeMap<OpId, ExpiryStep>,
     pass: Option<ExpiryPass>,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
     /// The limit on `open`. It grows with each quick success and shrinks otherwise, because operations that time out in
     /// the queues of slow nodes would keep those nodes saturated for ever.
     window: usize,
+}
+
+/// A read or a delete of an expired key.
+#[derive(Clone, Debug, Hash)]
+struct ExpiryStep {
+    key: Bytes,
+    deadline: Instant,
+    /// The number of replicas that must respond.
+    level: Level,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -76,10 +92,11 @@ impl ExpiredKeys {
         for (until, key) in entries {
             let (ended, bytes) = examine(&key, until, pass.due, replica, ctx);
             // A key can have several index entries, but one read is enough.
-            if ended.is_some_and(|ended| has_turn(&key, ended, pass.due, ctx))
-                && !self.open.values().any(|(open, _)| *open == key)
+            if let Some(ended) = ended.filter(|&ended| has_turn(&key, ended, pass.due, ctx))
+                && let Some(level) = read_level(&key, ended, pass.due, replica, ctx)
+                && !self.open.values().any(|open| open.key == key)
             {
-                reads.push(self.begin(key.clone(), Command::Get { context: None }, ctx));
+                reads.push(self.begin(key.clone(), Command::Get { context: None }, level, ctx));
             }
             if ended.is_none() {
                 self.advanced = ctx.now.mono;
@@ -99,11 +116,16 @@ impl ExpiredKeys {
         self.window.max(WINDOW_MIN).min(ctx.config.limits.expired_deleted)
     }
 
-    fn begin(&mut self, key: Bytes, command: Command, ctx: &mut Context) -> (OpId, Request) {
+    fn begin(&mut self, key: Bytes, command: Command, level: Level, ctx: &mut Context) -> (OpId, Request) {
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
-        self.open.insert(op, (key.clone(), deadline));
-        (op, Request { key, command, options: Options::of(Word::Quorum), id: None })
+        self.open.insert(op, ExpiryStep { key: key.clone(), deadline, level });
+        let options = match level {
+            // Only a sloppy read includes the nodes that keep hints.
+            Level::All => Options { r: Some(level), pr: Some(level), ..Options::of(Word::Available) },
+            _ => Options::of(Word::Quorum),
+        };
+        (op, Request { key, command, options, id: None })
     }
 
     /// Returns whether `op` is a read or a delete of an expired key.
@@ -120,19 +142,24 @@ impl ExpiredKeys {
         ctx: &mut Context,
     ) -> Option<(OpId, Request)> {
         let is_full = self.open.len() >= self.window(ctx);
-        let (key, deadline) = self.open.remove(&op)?;
+        let ExpiryStep { key, deadline, level } = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         let timeout = ctx.config.consistency.timeout;
         let is_quick = (ctx.now.mono + timeout).since(deadline) <= timeout.divided(SLOW);
         let is_success = matches!(outcome, Some(Outcome::Found { .. } | Outcome::Written { .. }));
-        self.window =
-            if is_quick && is_success { self.window(ctx) + 1 } else { self.window(ctx).saturating_sub(1) };
+        self.window = match (is_success, is_quick) {
+            (true, true) => self.window(ctx) + 1,
+            // One distant replica is no sign of overload.
+            (true, false) if level == Level::All => self.window(ctx),
+            _ => self.window(ctx).saturating_sub(1),
+        };
         match outcome {
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
+                ctx.out.facts.extend((level != Level::All).then_some(Fact::ExpiredUnconfirmed));
                 self.advanced = ctx.now.mono;
-                Some(self.begin(key, Command::Delete { context: Some(context) }, ctx))
+                Some(self.begin(key, Command::Delete { context: Some(context) }, Level::Quorum, ctx))
             }
             _ => {
                 if is_full {
@@ -203,6 +230,23 @@ fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool 
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
     let rank = replicas.iter().filter(|&&node| ctx.responds(node)).position(|&node| node == ctx.me());
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
+}
+
+/// Returns how many replicas must confirm that a key has expired, or `None` if the key has to wait for one of them.
+fn read_level(
+    key: &Bytes,
+    ended: WallTime,
+    due: WallTime,
+    replica: &Replica,
+    ctx: &Context,
+) -> Option<Level> {
+    let is_crowded = ctx.view.own_standing().load.fill >= CROWDED || replica.store.engine.is_short_of_space();
+    // Every change to a register reaches a majority of its replicas.
+    if ctx.is_strong(key) || is_crowded || due.0.saturating_sub(ended.0) >= TURN.0 {
+        return Some(Level::Quorum);
+    }
+    let replicas = ctx.placement?.replicas(slot_of(key));
+    replicas.iter().all(|&node| ctx.responds(node)).then_some(Level::All)
 }
 
 #[cfg(test)]
@@ -289,24 +333,23 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_with_quick_successes_and_shrinks_with_slow_ones() {
+    fn the_window_grows_with_quick_successes_and_shrinks_if_a_quorum_is_slow() {
         let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         let slow = bench.shared.config.consistency.timeout.divided(2);
-        let windows = [false, false, true].map(|is_slow| {
+        // After a turn, the node reads from a quorum.
+        let windows = [Duration::ZERO, Duration::ZERO, slow, TURN, slow].map(|delay| {
             let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
-            if is_slow {
-                bench.pass(slow);
-            }
+            bench.pass(delay);
             bench
                 .act(|replica, ctx| expiry.on_outcome(op, found(core::slice::from_ref(&live)), replica, ctx));
             expiry.window - WINDOW_MIN
         });
-        assert_eq!(windows, [1, 2, 1]);
+        assert_eq!(windows, [1, 2, 2, 2, 1]);
     }
 
     #[test]
-    fn a_key_is_deleted_only_if_a_quorum_has_no_live_value() {
+    fn a_key_is_deleted_only_if_the_read_finds_no_live_value() {
         let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         let commands = [None, found(&[live]), found(&[])].map(|outcome| {

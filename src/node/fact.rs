@@ -36,6 +36,8 @@ facts! {
     SurplusRemoved = "surplus_removed",
     /// A node started deleting an expired key.
     ExpiredDeleted = "expired_deleted",
+    /// A node asked only a quorum before deleting an expired key, because the key was overdue or its disk nearly full.
+    ExpiredUnconfirmed = "expired_unconfirmed",
     /// A running node started a new write series, usually because the cluster had started a sweep.
     SeriesBegun = "series_begun",
     /// A sweep completed: this node knows that every replica has every write from the older series.

@@ -2,7 +2,7 @@
 //! writes ([`identity`]).
 
 use crate::base::id::{Generation, NodeId};
-use crate::disk::DiskError;
+use crate::disk::{Disk, DiskError};
 use crate::member::gossip::Gossip;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::testimony::Testimony;
@@ -110,7 +110,8 @@ pub fn begin_after_loss(
 ) -> Result<(), DiskError> {
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
     shared.arrivals.previous = Some(shared.identity.generation);
-    identity::raise(&mut shared.identity, known, life, series, env.disk)?;
+    let raise = |disk: &mut dyn Disk| identity::raise(&mut shared.identity, known, life, series, disk);
+    at.replica.store.engine.with_reserve(env.disk, raise)?;
     at.replica.numbering.renew(&shared.identity);
     // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations
     // to finish.
@@ -169,18 +170,21 @@ pub fn settle(
     if !at.replica.store.engine.is_full() {
         note_loss(shared, &mut at.replica, env)?;
     }
-    if at.repair.rebuild.has_ended(durable) {
-        complete(shared, &mut at.replica, env)?;
+    if at.repair.rebuild.has_ended(durable) && complete(shared, &mut at.replica, env)? {
         env.out.facts.push(Fact::DiskRebuilt);
     }
     Ok(())
 }
 
-/// Records that this node's data is complete. From now on, the node serves reads for all its slots.
-pub fn complete(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
-    identity::settle(&mut shared.identity, env.disk)?;
-    replica.completeness.clear(&mut replica.store, env.disk);
-    Ok(())
+/// Records that this node's data is complete. From now on, the node serves reads for all its slots. Returns false if
+/// the disk is full, in which case the next rebuild makes another attempt.
+pub fn complete(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<bool, DiskError> {
+    match replica.store.engine.with_reserve(env.disk, |disk| identity::settle(&mut shared.identity, disk)) {
+        Ok(()) => replica.completeness.clear(&mut replica.store, env.disk),
+        Err(DiskError::Full) => return Ok(false),
+        Err(error) => return Err(error),
+    }
+    Ok(true)
 }
 
 /// Updates the identity file to record any known or possible loss of this node's own writes.
@@ -211,10 +215,10 @@ fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
 /// this node's own writes cannot be recorded, the shutdown must not count as clean. Otherwise, the next run would trust
 /// the disk, which may be missing some of those writes.
 pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
-    if replica.numbering.loss().is_some() && replica.store.engine.is_full() {
-        storage::release_reserve(env.disk);
-    }
     note_loss(shared, replica, env)?;
+    if replica.numbering.loss().is_some() && storage::release_reserve(env.disk) {
+        note_loss(shared, replica, env)?;
+    }
     if replica.numbering.loss().is_some() {
         return Err(DiskError::Full);
     }

@@ -33,7 +33,7 @@ chosen_limits! {
     /// If a key's values total at most this many bytes, a replica sends all siblings even if only a fingerprint was
     /// requested. Sending them saves a round trip if the replicas differ and costs little if they agree.
     whole_bytes: usize = 128, 0 to 1 << 20;
-    /// Slots whose leaves are compared per batch of Merkle repair.
+    /// Most slots whose leaves are compared per batch of Merkle repair (fewer if they hold over 4 MiB).
     exchange_slots: usize = COMPARED_SLOTS_MAX, 8 to COMPARED_SLOTS_MAX;
     /// Keys per page when a leaf is compared.
     exchange_keys: usize = KEYS_MAX, 1 to KEYS_MAX;

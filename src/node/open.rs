@@ -50,7 +50,8 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     env.out.facts.extend((!completeness.received().is_empty()).then_some(Fact::RebuildResumed));
     env.out.facts.extend(found(&recovery));
     let mut numbering = Numbering::new(&identity, seed);
-    if !recovery.clean && identity.generation.count > 1 {
+    let has_crashed = !recovery.clean && identity.generation.count > 1;
+    if has_crashed {
         numbering.crashed();
     }
     let sweep = Sweep::new(store.floor.series(), env.now.mono);
@@ -60,7 +61,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         replica: Replica::new(store, numbering, completeness),
         coordinator: Coordinator::default(),
         hints,
-        repair: Repair::new(recovery.is_tail_uncertain(), damage, sweep),
+        repair: Repair::new(has_crashed, damage, sweep),
         expiry: ExpiredKeys::default(),
         duplicates,
     };
@@ -106,7 +107,7 @@ fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenE
 /// Returns facts describing what recovery found on the disk.
 fn found(recovery: &Recovery) -> impl Iterator<Item = Fact> {
     let found = [
-        (recovery.is_tail_uncertain(), Fact::TornTailCut),
+        (recovery.torn_bytes > 0, Fact::TornTailCut),
         (recovery.is_manifest_torn, Fact::TornEditCut),
         (recovery.logs > 1, Fact::LogsReplayed),
         (recovery.orphan_tables > 0, Fact::OrphansRemoved),

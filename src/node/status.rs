@@ -1,6 +1,6 @@
 //! [`Status`]: the state of a node as shown to an operator (`INFO`, status pages, reports).
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Address, Generation, NodeId, Slot};
@@ -75,6 +75,8 @@ pub struct MemberStatus {
     /// Whether the node is up and takes part in a layout change, but has not reported that it knows the new layout. A
     /// node whose disk is full or hangs cannot store a layout.
     pub lacks_layout: bool,
+    /// Whether the node has reported that it keeps hints.
+    pub keeps_hints: bool,
     /// The nodes that are known to consider this node unresponsive. The list may include the reporting node.
     pub accusers: Vec<NodeId>,
     /// The number of slots that the node replicates; `None` if the node is not a member.
@@ -117,6 +119,7 @@ impl Look<'_> {
         let (owned, slots_short) = self.count_slots();
         let hints: BTreeMap<NodeId, u64> =
             at.hints.kept().map(|kept| (kept.target, kept.hints as u64)).collect();
+        let keepers: BTreeSet<NodeId> = cluster.view().keepers().all().collect();
         let members = cluster.view().members().into_iter().map(|(card, up)| MemberStatus {
             node: card.node,
             address: card.address.clone(),
@@ -131,6 +134,7 @@ impl Look<'_> {
             stores_late: self.is_usable(card.node)
                 && shared.responses.stores_late(card.node, shared.config.consistency.timeout),
             lacks_layout: self.lacks_layout(card.node),
+            keeps_hints: keepers.contains(&card.node),
             accusers: cluster.view().accusers(card.node),
             slots: self.placement().and_then(|placement| {
                 placement.layout().member(card.node).map(|_| owned.get(&card.node).copied().unwrap_or(0))

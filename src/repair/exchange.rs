@@ -88,8 +88,9 @@ pub struct TransferPage {
 /// A storage operation that the node must perform in response to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// List the keys in the span and send the list to the peer as [`Exchange::Keys`].
-    List(Span),
+    /// List the keys in each span and send each list to the peer as [`Exchange::Keys`]. The spans differ only in their
+    /// leaves.
+    List(Vec<Span>),
     /// List this node's keys in the page's span, and pass the page and the list to
     /// [`compare`](crate::repair::compare::compare).
     Compare(Page),
@@ -184,12 +185,12 @@ pub fn respond(
                 let ours = forest.leaves(slot);
                 let differing =
                     (0u8..).zip(ours.iter().zip(&theirs)).filter(|(_, (ours, theirs))| ours != theirs);
-                let list = |(leaf, _)| Action::List(Span { slot, leaf, after: None });
-                response.actions.extend(differing.map(list));
+                let spans: Vec<Span> = differing.map(|(leaf, _)| Span { slot, leaf, after: None }).collect();
+                response.actions.extend((!spans.is_empty()).then_some(Action::List(spans)));
             }
         }
         Exchange::Keys(page) if shared(page.span.slot) => response.actions.push(Action::Compare(page)),
-        Exchange::More(span) if shared(span.slot) => response.actions.push(Action::List(span)),
+        Exchange::More(span) if shared(span.slot) => response.actions.push(Action::List([span].into())),
         Exchange::Want { slot, keys } if shared(slot) => response.actions.push(Action::Send { slot, keys }),
         Exchange::Keys(_) | Exchange::More(_) | Exchange::Want { .. } => {}
         Exchange::Refetch { part, .. } => response.actions.push(Action::Gather(part)),
@@ -205,7 +206,7 @@ pub fn respond(
         }
         Exchange::Agreed { series, groups, .. } => response.actions.push(Action::Agree { series, groups }),
     }
-    assert!(response.messages.len() <= 1 && response.actions.len() <= COMPARED_SLOTS_MAX * LEAVES);
+    assert!(response.messages.len() <= 1 && response.actions.len() <= COMPARED_SLOTS_MAX);
     Ok(response)
 }
 
@@ -243,6 +244,13 @@ pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) ->
     let mut leaves: Vec<_> = differing.take(max).map(|(slot, _)| (slot, forest.leaves(slot))).collect();
     leaves.sort_unstable_by_key(|&(slot, _)| slot);
     (!leaves.is_empty()).then_some(Exchange::Leaves(leaves))
+}
+
+impl Action {
+    /// Returns the number of leaves that this action lists.
+    pub fn leaves(&self) -> usize {
+        if let Action::List(spans) = self { spans.len() } else { 0 }
+    }
 }
 
 impl Exchange {

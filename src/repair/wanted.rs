@@ -33,6 +33,10 @@ impl Wanted {
         Wanted { slots, roots, end }
     }
 
+    pub fn slots(&self) -> &SlotSet {
+        &self.slots
+    }
+
     /// Returns the wanted slots, except those whose data is already identical on the requesting node and the source.
     /// `source` is `None` if the source's trees may be out of sync with its data.
     pub fn lacking(self, source: Option<&Forest>) -> SlotSet {

@@ -279,6 +279,21 @@ impl Engine {
         is_due && (self.reserve.restore(disk) || !self.reserve.is_empty())
     }
 
+    /// Runs `write`, which replaces a small file outside the engine. If the disk is full, deletes the reserve and tries
+    /// once more.
+    pub fn with_reserve(
+        &mut self,
+        disk: &mut dyn Disk,
+        mut write: impl FnMut(&mut dyn Disk) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let written = write(disk);
+        if written != Err(DiskError::Full) || self.reserve.is_empty() {
+            return written;
+        }
+        self.reserve.ran_out(disk);
+        write(disk)
+    }
+
     /// Returns the rare events that occurred during reads since the last call.
     pub fn take_events(&mut self) -> ReadEvents {
         core::mem::take(&mut self.cache.events)
@@ -445,12 +460,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns whether a flush or a compaction is running. While the disk is full, the engine rejects new writes until
-    /// the job finishes, because the job may need the remaining space before it can free any.
+    /// Returns whether a flush or a compaction is running, or a flush has yet to try the space of the reserve. While
+    /// the disk is full, the engine rejects new writes until the job finishes, because the job may need the remaining
+    /// space before it can free any.
     fn is_working(&self) -> bool {
         let flush = self.frozen.as_ref().map(|frozen| frozen.work);
         let compaction = self.compaction.as_ref().map(|compaction| compaction.work);
         [flush, compaction].into_iter().flatten().any(|work| work != Work::Waiting)
+            || flush.is_some() && self.reserve.takes_jobs()
     }
 
     /// Returns a manifest edit that changes nothing.
@@ -500,7 +517,12 @@ impl Engine {
             reserve::release(disk);
         }
         self.write_page();
-        self.wal.end(disk).map_err(|(operation, why)| self.poison(operation, why))?;
+        let mut ended = self.wal.end(disk);
+        // The disk may have filled up since the last write.
+        if matches!(ended, Err((Operation::Append(_), DiskError::Full))) && reserve::release(disk) {
+            ended = self.wal.end(disk);
+        }
+        ended.map_err(|(operation, why)| self.poison(operation, why))?;
         self.status = EngineStatus::Closed;
         Ok(())
     }

@@ -60,7 +60,7 @@ pub use job::progress::{JobError, JobResult, Progress};
 pub use journal::Journal;
 pub use limits::{KEY_MAX, VALUE_MAX};
 pub use recovery::Recovery;
-pub use reserve::release as release_reserve;
+pub use reserve::{FILE as RESERVE, release as release_reserve};
 pub use statistics::Statistics;
 pub use table::KeyRange;
 pub use table::suspect::Suspect;

@@ -43,10 +43,9 @@ pub struct Recovery {
     /// The number of writes replayed from the log.
     pub replayed: u64,
     /// The number of bytes truncated from the end of the log. There is no evidence that any of these bytes were synced.
-    /// However, damage to the last synced writes looks the same as a torn tail, so if this number is non-zero, the node
-    /// should promptly compare its data with the other replicas.
     pub torn_bytes: u64,
-    /// Whether the store was closed cleanly. If so, no write can be missing.
+    /// Whether the store was closed cleanly. If so, no write can be missing. Otherwise, the loss of the last synced
+    /// writes would look like a crash, so the node should promptly compare its data with the other replicas.
     pub clean: bool,
     /// The number of unreferenced files that recovery removed.
     pub removed_orphans: u64,
@@ -59,13 +58,6 @@ pub struct Recovery {
     pub is_manifest_torn: bool,
     /// Whether recovery had to use the reserved space because the disk was full.
     pub used_reserve: bool,
-}
-
-impl Recovery {
-    /// Returns whether the log was truncated. See [`Recovery::torn_bytes`].
-    pub fn is_tail_uncertain(&self) -> bool {
-        self.torn_bytes > 0
-    }
 }
 
 /// The parts of a newly opened store, from which the engine is built.

@@ -127,6 +127,32 @@ fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
+#[test]
+fn a_store_closes_cleanly_if_its_disk_has_filled_up_since_the_last_write() {
+    let mut store = Store::must_open(small(), SimDisk::new());
+    store.put("key", Some("value"));
+    store.pump().expect("the disk works");
+    store.disk.set_capacity(Some(store.disk.used()));
+    assert_eq!(store.engine.close(&mut store.disk), Ok(()));
+}
+
+/// The node pauses its jobs after a failure. If rejected writes restored the reserve meanwhile, every retry would fail.
+#[test]
+fn a_flush_that_has_found_the_disk_full_may_retry_with_the_reserve() {
+    let mut store = Store::must_open(small(), SimDisk::new());
+    let flush = (0..1000).find_map(|n| {
+        store.put(&format!("key-{n}"), Some("value"));
+        store.sync().expect("the disk works");
+        store.engine.poll_job()
+    });
+    let (id, job) = flush.expect("the memtable fills up");
+    store.disk.set_capacity(Some(store.disk.used()));
+    store.run(id, job).expect("a full disk must not poison the engine");
+    assert!((0..1000).all(|_| is_full(&mut store) && !store.engine.restore_reserve(&mut store.disk)));
+    store.pump().expect("the disk works");
+    assert_eq!(store.files(FileKind::Table), 1);
+}
+
 /// A write group that does not fit on the disk is not yet in any file, so no log sync may cover the group. Otherwise,
 /// the writes would be acknowledged without being on disk.
 #[test]

@@ -328,7 +328,8 @@ fn a_job_that_fails_on_a_full_disk_is_retried_with_backoff() {
     let mut table = Table::with(1, |config| {
         config.n = 1;
         config.storage.memtable_bytes = 40_000;
-        config.storage.reserve_bytes = 20_000;
+        // The flush must not fit even in the space of the reserve.
+        config.storage.reserve_bytes = 2_000;
     });
     let disk = table.disks.get_mut(&1).expect("a disk");
     disk.set_capacity(Some(disk.used() + 70_000));
@@ -506,4 +507,26 @@ fn a_yielding_cluster_adopts_the_strong_prefixes_of_the_other_cluster() {
         assert!(table.peek(node, "cfg:a").is_empty());
     }
     assert_eq!(table.count(Fact::MisfitDropped), 2);
+}
+
+#[test]
+fn a_node_uses_its_reserve_to_record_that_its_disk_is_an_old_copy() {
+    let mut table = Table::new(3);
+    let copy = table.disks[&3].clone();
+    for _ in 0..2 {
+        let config = table.crash(3);
+        table.boot(config).expect("it starts");
+        table.advance(Duration::from_secs(3));
+    }
+    let config = table.crash(3);
+    table.disks.insert(3, copy);
+    table.partition(&[3]);
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(3));
+    let disk = table.disks.get_mut(&3).expect("a disk");
+    disk.set_capacity(Some(disk.used()));
+    table.heal();
+    table.advance(Duration::from_secs(10));
+    assert!(table.halts.is_empty(), "{:?}", table.halts);
+    assert_eq!([Fact::GenerationRaised, Fact::DiskRebuilt].map(|fact| table.count(fact)), [1, 1]);
 }

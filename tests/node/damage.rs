@@ -293,11 +293,11 @@ fn keys_damaged_on_all_replicas_are_lost_but_can_be_written_again() {
     }
 }
 
-/// A restarted node's log ends with an invalid frame: either a write that was never synced or a synced write that was
-/// later corrupted. The node cannot tell which, so it compares data with every other replica in the next round of
-/// exchanges.
+/// A restarted node's log ends with an invalid frame, or without the record of a clean shutdown. The cause is either a
+/// crash or damage to synced writes. The node cannot tell which, so it compares data with every other replica in the
+/// next round of exchanges.
 #[test]
-fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
+fn after_a_crash_a_node_compares_its_data_with_every_other_replica() {
     for torn in [false, true] {
         let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(3));
         for number in 0..KEYS {
@@ -318,9 +318,11 @@ fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
             |message: &Message| matches!(message, Message::Exchange(exchange) if opens(exchange));
         let openings = table.delivered.iter().filter(|sent| sent.0 == 1 && is_opening(&sent.2));
         let met: BTreeSet<u64> = openings.map(|sent| sent.1).collect();
-        let expected = usize::from(torn);
-        assert_eq!(met.len() == 4, torn, "{met:?}");
-        assert_eq!((table.count(Fact::TornTailCut), table.count(Fact::TailExchanged)), (expected, expected));
+        assert_eq!(met.len(), 4, "{met:?}");
+        assert_eq!(
+            (table.count(Fact::TornTailCut), table.count(Fact::TailExchanged)),
+            (usize::from(torn), 1)
+        );
     }
 }
 

@@ -197,3 +197,36 @@ fn a_write_with_a_context_keeps_the_expiry_time_that_its_read_has_seen() {
     table.request(3, Request { command, ..get("k") }).expect("written");
     assert_eq!(values(&mut table, 1, "k"), [("ab".into(), None)]);
 }
+
+/// Returns a cluster in which two replicas of `k` have missed a `PERSIST` and are still cut off, and one of the two.
+fn persisted_behind_a_partition() -> (Table, u64) {
+    let mut table = Table::new(5);
+    table.request(1, put("k", "v", Expiry::At(after(&table, 20)))).expect("written");
+    let [first, second, third] = table.replicas("k").0[..] else { panic!("three replicas") };
+    table.partition(&[first, second]);
+    table.advance(Duration::from_secs(10));
+    let persisted = table.request(third, edit("k", None, Update::Expire(None)));
+    assert!(matches!(persisted, Some(Outcome::Written { result: 1, .. })), "{persisted:?}");
+    table.advance(Duration::from_secs(20));
+    (table, first)
+}
+
+#[test]
+fn a_quorum_that_has_missed_an_extension_waits_for_the_last_replica() {
+    let (mut table, first) = persisted_behind_a_partition();
+    table.heal();
+    table.advance(Duration::from_secs(10));
+    assert_eq!(values(&mut table, first, "k"), [("v".into(), None)]);
+}
+
+#[test]
+fn an_expired_key_waits_no_longer_than_an_hour_for_an_absent_replica() {
+    let (mut table, first) = persisted_behind_a_partition();
+    table.now += Duration::from_secs(3500);
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.count(Fact::ExpiredDeleted), 0);
+    table.now += Duration::from_secs(100);
+    table.advance(Duration::from_secs(10));
+    assert!(table.peek(first, "k").is_deleted());
+    assert_eq!(table.count(Fact::ExpiredUnconfirmed), table.count(Fact::ExpiredDeleted));
+}

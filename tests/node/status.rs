@@ -303,3 +303,19 @@ fn the_status_names_a_member_whose_disk_hangs_or_cannot_store_a_layout() {
     let (_, text) = status(&table);
     assert_eq!((marked(&table, "stores_late"), marked(&table, "lacks_layout")), (vec![], vec![]), "{text}");
 }
+
+#[test]
+fn the_status_names_a_removed_node_that_still_keeps_hints() {
+    let mut table = Table::with(5, |config| config.join = Join::Manual);
+    let absent = table.crash(2);
+    table.advance(A_WHILE);
+    table.fill(40, "v");
+    table.step(1, Input::Order(Orders::of(NodeId(5), Order::Leave)));
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert!(text.contains("former members hold writes for other nodes: n5;"), "{text}");
+    table.boot(absent).expect("the node restarts");
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert!(!text.contains("former members"), "{text}");
+}

@@ -18,6 +18,9 @@ use crate::node::timer::Timer;
 use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Exchange};
 
+/// The approximate amount of data in a batch, in bytes. The peer may scan all of it in one step.
+const BATCH_SCANNED: u64 = 4 << 20;
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct CatchUp {
     postponed: Option<Postponed>,
@@ -72,8 +75,7 @@ impl CatchUp {
         let now = ctx.now.mono;
         let is_due = |it: &mut Postponed| matches!(it.batch, Batch::Due(due) if due <= now);
         let Some(Postponed { peer, mut roots, .. }) = self.postponed.take_if(is_due) else { return };
-        let leaves =
-            exchange::next_leaves(&replica.store.forest, ctx.config.limits.exchange_slots, &mut roots);
+        let leaves = exchange::next_leaves(&replica.store.forest, batch_slots(replica, ctx), &mut roots);
         let Some((last, leaves)) = leaves.and_then(|leaves| Some((leaves.last_slot()?, leaves))) else {
             return;
         };
@@ -83,9 +85,25 @@ impl CatchUp {
     }
 }
 
+/// Returns the number of slots in a full batch. The more data a slot holds on average, the smaller the batch.
+pub fn batch_slots(replica: &Replica, ctx: &Context) -> usize {
+    slots_within(
+        replica.store.engine.size(),
+        || replica.store.forest.slots().count(),
+        ctx.config.limits.exchange_slots,
+    )
+}
+
+fn slots_within(stored: u64, slots: impl Fn() -> usize, max: usize) -> usize {
+    match stored > BATCH_SCANNED {
+        true => (BATCH_SCANNED * slots() as u64 / stored).clamp(1, max as u64) as usize,
+        false => max,
+    }
+}
+
 /// Invites the peer to send another batch if the batch ending with slot `last` had many `differing` leaves.
 pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
-    if 2 * differing >= ctx.config.limits.exchange_slots && may_hurry(replica, ctx) {
+    if 2 * differing >= batch_slots(replica, ctx) && may_hurry(replica, ctx) {
         let is_strained = ctx.clients.note_transfer() || is_behind(replica);
         ctx.send(peer.node, Message::exchange(Exchange::Compared { last, is_strained }));
     }
@@ -109,6 +127,12 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
     const TOOK: Duration = Duration::from_millis(10);
+
+    #[test]
+    fn a_batch_shrinks_as_the_slots_grow() {
+        let sizes = [0, 1 << 30, 8 << 30, 1 << 40].map(|stored| slots_within(stored, || 16_384, 64));
+        assert_eq!(sizes, [64, 64, 8, 1]);
+    }
 
     #[test]
     fn an_invitation_from_a_strained_peer_triggers_one_delayed_batch() {

@@ -20,13 +20,14 @@ use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, Hash)]
 pub struct MerkleRepair {
-    /// The replicas with which this node has compared its trees since recovery truncated the damaged log tail. `None`
-    /// if the log was intact or the node has since compared its trees with every replica.
+    /// The replicas with which this node has compared its trees since it recovered from a crash. `None`
+    /// if it was shut down cleanly or the node has since compared its trees with every replica.
     ///
-    /// The writes in the damaged tail were almost certainly never acknowledged. However, the node cannot rule out
-    /// damage to acknowledged writes. It therefore compares its trees with all replicas as soon as possible, rather
-    /// than with one random replica per round. In the meantime, the node keeps serving reads. If it had to wait for all
-    /// replicas first, one replica that stayed down after a power cut would keep the others out of service.
+    /// Any writes missing from the end of the log were almost certainly never acknowledged. However, the node
+    /// cannot rule out damage to acknowledged writes. It therefore compares its trees with all replicas as soon as
+    /// possible, rather than with one random replica per round. In the meantime, the node keeps serving reads. If it
+    /// had to wait for all replicas first, one replica that stayed down after a power cut would keep the others out of
+    /// service.
     tail_compared: Option<BTreeSet<NodeId>>,
     large: LargeSlots,
 }
@@ -45,12 +46,11 @@ impl MerkleRepair {
         self.compare_tail(peer, &peers, placement, replica, ctx);
     }
 
-    /// Sends a peer the keys in a leaf whose hash differs between the two nodes.
-    pub fn list(&mut self, to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
-        if span.after.is_none() && !self.large.admits(span.slot, ctx.now.mono, ctx.rng) {
-            return;
-        }
-        if let Some(listing) = self.read(&span, replica, ctx) {
+    /// Sends a peer the keys in those leaves of one slot whose hashes differ between the two nodes.
+    pub fn list(&mut self, to: NodeId, mut spans: Vec<Span>, replica: &mut Replica, ctx: &mut Context) {
+        spans.retain(|span| span.after.is_some() || self.large.admits(span.slot, ctx.now.mono, ctx.rng));
+        let listings = self.read(&spans, replica, ctx);
+        for (span, listing) in spans.into_iter().zip(listings) {
             ctx.fact(Fact::ExchangeDiffered);
             ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));
         }
@@ -59,26 +59,26 @@ impl MerkleRepair {
     /// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this
     /// node lacks.
     pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
-        if let Some(mine) = self.read(&page.span, replica, ctx) {
+        if let Some(mine) = self.read(core::slice::from_ref(&page.span), replica, ctx).pop() {
             let Difference { send: wanted, messages } = compare::compare(page, mine);
             deliver(with, &wanted, replica, ctx);
             messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
         }
     }
 
-    /// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list so that the peer
-    /// does not treat the leaf's keys as missing.
-    fn read(&mut self, span: &Span, replica: &mut Replica, ctx: &mut Context) -> Option<Listing> {
-        let listed = pages::list(&mut replica.store, span, ctx.config.limits.exchange_keys, ctx.disk);
-        let listed = listed.map(|(listing, scanned)| {
-            self.large.note_scan(span.slot, scanned, span.after.is_none() && listing.end, ctx.now.mono);
-            listing
-        });
-        ctx.out.facts.extend(match &listed {
-            Ok(listing) => (!listing.end).then_some(Fact::LeafContinued),
-            Err(_) => Some(Fact::DamageRefused),
-        });
-        listed.ok()
+    /// Lists the keys of leaves in one slot. If the slot cannot be read, returns no listings rather than empty ones, so
+    /// that the peer does not treat the keys as missing.
+    fn read(&mut self, spans: &[Span], replica: &mut Replica, ctx: &mut Context) -> Vec<Listing> {
+        let Some(first) = spans.first() else { return Vec::new() };
+        let listed = pages::list(&mut replica.store, spans, ctx.config.limits.exchange_keys, ctx.disk);
+        let Ok((listings, scanned)) = listed else {
+            ctx.fact(Fact::DamageRefused);
+            return Vec::new();
+        };
+        let is_whole_slot = first.after.is_none() && listings.iter().any(|listing| listing.end);
+        self.large.note_scan(first.slot, scanned, is_whole_slot, ctx.now.mono);
+        ctx.out.facts.extend(listings.iter().filter(|listing| !listing.end).map(|_| Fact::LeafContinued));
+        listings
     }
 
     fn compare_tail(

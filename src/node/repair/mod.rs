@@ -32,6 +32,7 @@ pub mod tombstones;
 pub mod transfer;
 pub mod verification;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -78,8 +79,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Creates the repair mechanisms. `is_tail_uncertain` is true if recovery truncated a damaged log tail. `damage`
-    /// lists the damaged tables, whose unreadable keys are missing from the Merkle trees.
+    /// Creates the repair mechanisms. `is_tail_uncertain` is true if the log does not end with a clean shutdown.
+    /// `damage` lists the damaged tables, whose unreadable keys are missing from the Merkle trees.
     pub fn new(is_tail_uncertain: bool, damage: Vec<Suspect>, sweep: Sweep) -> Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
@@ -147,7 +148,9 @@ impl Repair {
         if exchange.needs_trees() && !self.compares_trees(replica, ctx) || is_opening && self.is_lagging {
             return;
         }
-        let slots_max = ctx.config.limits.exchange_slots;
+        // Only a list of slots is answered with a batch.
+        let slots_max =
+            if matches!(exchange, Exchange::Slots(_)) { catch_up::batch_slots(replica, ctx) } else { 0 };
         let response =
             exchange::respond(&replica.store.forest, layout, &shared, slots_max, ctx.rng, exchange);
         // A peer with a different layout gets no reply: gossip must first bring both nodes to the newer layout.
@@ -160,11 +163,12 @@ impl Repair {
         }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));
-        let (sent, work) = (messages.first().and_then(Exchange::last_slot), actions.len());
+        let (sent, work) =
+            (messages.first().and_then(Exchange::last_slot), actions.iter().map(Action::leaves).sum());
         messages.into_iter().for_each(|message| ctx.send(from, Message::exchange(message)));
         for action in actions {
             match action {
-                Action::List(span) => self.merkle.list(from, span, replica, ctx),
+                Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
                 Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
@@ -213,12 +217,19 @@ impl Repair {
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
         let forest = replica.store.current_forest().cloned();
-        let lacking = wanted.lacking(forest.as_ref());
+        let (asked, lacking) = (wanted.slots().clone(), wanted.lacking(forest.as_ref()));
         // A search for the keys of an empty slot would read the data around it.
         let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
         let is_sent = |slot| lacking.contains(slot) && may_have_keys(slot) && shared(slot);
         let content = self.gather(described, throttle::page_bytes(to, ctx), &is_sent, replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
+        // This node has retired a layout that the recipient still has, and an empty slot would pass for a complete one.
+        // Once the recipient has retired the layout too, it asks the remaining replicas again.
+        if content.covered().slots().any(|slot| asked.contains(slot) && !shared(slot)) {
+            ctx.fact(Fact::LayoutDiffered);
+            ctx.send(to, Message::Layouts(Box::new(ctx.placement?.history().clone())));
+            return None;
+        }
         // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
             promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
@@ -327,6 +338,24 @@ mod tests {
         let is_unknown = |slot| content.unknown.iter().any(|part| part.touches(Slot(slot)));
         assert!(is_unknown(slot.0 + 1), "the reply must list the slot that is still missing: {content:?}");
         assert!(is_unknown(slot.0), "the reply must list the damaged slot: {content:?}");
+    }
+
+    #[test]
+    fn a_request_for_a_slot_that_has_moved_away_is_answered_with_the_layouts() {
+        let mut bench = Bench::new(9);
+        let mut slots = SlotSet::default();
+        slots.insert(slot_of(&bench.key(false)));
+        let (wanted, layout) = (Wanted::new(slots, Slot(0), None, 8), bench.placement.id());
+        let request = Exchange::Transfer {
+            layout: layout.number(),
+            pass: OpId(1),
+            part: transfer::everything(),
+            wanted,
+        };
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
+        bench.act(|replica, ctx| repair.on_exchange(sender, request, replica, ctx));
+        assert!(matches!(bench.sent()[..], [(NodeId(2), Message::Layouts(_))]));
     }
 
     #[test]

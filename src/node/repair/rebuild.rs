@@ -42,7 +42,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::{Transfer, everything};
 use crate::node::replica::floor::Floor;
-use crate::node::replica::{Replica, promises};
+use crate::node::replica::{Replica, note_error, promises};
 use crate::repair::exchange::TransferPage;
 use crate::repair::refetch::Part;
 use crate::ring::layout::LayoutId;
@@ -172,7 +172,7 @@ impl Rebuild {
             && (!job.is_fresh || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| store(key, siblings, ingests, replica, ctx));
         if !is_stored {
-            // The disk is full or damaged. The next round restarts the rebuild.
+            // The disk is full or damaged, or a key has too many siblings. The next round restarts the rebuild.
             self.task = None;
             return ctx.fact(Fact::RebuildRestarted);
         }
@@ -224,7 +224,7 @@ fn store(key: &Bytes, siblings: &Siblings, ingests: bool, replica: &mut Replica,
     let slot = ingests.then(|| slot_of(key)).filter(|&slot| !replica.completeness.is_complete(slot, ctx));
     let rewritten_max = REWRITTEN_MAX * ctx.config.limits.ingested_bytes;
     slot.is_some_and(|slot| replica.store.stage((slot, key, siblings), rewritten_max, ctx.disk))
-        || replica.merge(key, siblings, ctx).is_ok()
+        || replica.merge(key, siblings, ctx).inspect_err(|&error| note_error(error, ctx)).is_ok()
 }
 
 /// Adopts the sources' floor if this node is a new member or started with an empty disk. Without a floor, the node's

@@ -54,6 +54,8 @@ const DELAYS_PER_PAGE: u64 = 32;
 const INGESTS_FROM: u64 = 16;
 /// The approximate size of a key's clock, dots and timestamps, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
+/// The longest wait for a page that is known to be slow, as a multiple of `suspect_after`.
+const PATIENCE_MAX: u64 = 8;
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -87,12 +89,26 @@ struct Pass {
 struct TransferSource {
     slots: SlotSet,
     asked: Instant,
-    /// How long the last page took to arrive.
+    /// The time from the first request for the last page until that page arrived.
+    waited: Duration,
+    /// The latest value of `waited` that is known not to include a lost frame.
     took: Duration,
     /// The earliest time for the next request. If no page has arrived by then, the request is a retry.
     due: Instant,
     /// The time of the first request since the last page.
     awaited: Option<Instant>,
+}
+
+impl TransferSource {
+    /// Sets the time of the next retry. The source answers every retry with a whole page, so needless retries make the
+    /// following pages slower still.
+    fn await_page(&mut self, ctx: &Context) {
+        let Some(awaited) = self.awaited else { return };
+        let longest = ctx.config.suspect_after;
+        let backoff = self.asked.since(awaited).max(ctx.config.gossip_every.divided(2)).min(longest);
+        let usual = self.took.saturating_mul(2).min(longest.saturating_mul(PATIENCE_MAX));
+        self.due = self.asked + usual.max(backoff);
+    }
 }
 
 pub fn everything() -> Part {
@@ -220,9 +236,9 @@ impl Transfer {
         let Pass { id, sources, refetch } = self.copy.as_mut().unwrap_or(&mut self.comparison);
         for (&node, source) in sources.iter_mut().filter(|(_, source)| source.due <= now) {
             let Some(part) = refetch.question(node).filter(|_| ctx.usable(node)) else { continue };
-            let patience = source.took.saturating_mul(2).max(ctx.config.gossip_every.divided(2));
-            (source.asked, source.due) = (now, now + patience.min(ctx.config.suspect_after));
+            source.asked = now;
             source.awaited.get_or_insert(now);
+            source.await_page(ctx);
             let wanted =
                 Wanted::new(source.slots.clone(), part.from.0, held, ctx.config.limits.transfer_roots);
             ctx.send(
@@ -245,19 +261,29 @@ impl Transfer {
         let backlog = delay.saturating_mul(DELAYS_PER_PAGE * pass.sources.len() as u64);
         let (source, now) = (pass.sources.get_mut(&from)?, ctx.now.mono);
         let entries = core::mem::take(&mut page.content.entries);
-        if page.pass != pass.id || !pass.refetch.take(from, page.content) {
+        if page.pass != pass.id {
+            return None;
+        }
+        if !pass.refetch.take(from, page.content) {
+            // A second copy proves that the last page was slow rather than lost.
+            source.took = source.took.max(source.waited);
+            source.await_page(ctx);
             return None;
         }
         let bytes: usize = entries.iter().map(|(key, siblings)| key.len() + siblings.value_bytes()).sum();
         self.bytes += bytes as u64;
         self.advanced = now;
-        (source.took, source.awaited) = (now.since(source.asked), None);
+        let first = source.awaited.take().unwrap_or(source.asked);
+        source.waited = now.since(first);
+        if first == source.asked {
+            source.took = source.waited;
+        }
         let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), ctx.config.limits.refetch_bytes);
         let is_light = size < full / 16;
         let backlog = backlog.saturating_mul(size.min(full) as u64).divided(full as u64);
         let pause = self
             .throttle
-            .pause(source.took, page.is_strained, ctx)
+            .pause(now.since(source.asked), page.is_strained, ctx)
             .max(backlog.min(ctx.config.gossip_every.divided(4)));
         source.due = if is_light { now } else { now + pause };
         if source.due > now {

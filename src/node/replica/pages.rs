@@ -13,6 +13,7 @@ use crate::node::limits::Limits;
 use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError, weight};
+use crate::repair::merkle::leaf_of;
 use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part, Place};
 use crate::storage::{OnDamage, ReadError};
@@ -22,33 +23,38 @@ const JUMP_AFTER: usize = 16;
 /// The maximum number of seeks per page. Each seek searches every table level again.
 const JUMPS_MAX: usize = 32;
 
-/// Lists up to `max` keys from a Merkle leaf in key order, each with the fingerprint of its siblings. Also returns
-/// the number of entries that the scan has read.
+/// Lists up to `max` keys from each of the `spans` in key order, each with the fingerprint of its siblings. The spans
+/// must differ only in their leaves, so that one scan serves them all. Also returns the number of entries scanned.
 pub fn list(
     store: &mut Store,
-    span: &Span,
+    spans: &[Span],
     max: usize,
     disk: &mut dyn Disk,
-) -> Result<(Listing, usize), ReadError> {
-    let (mut from, to) = keyspace::slot_range(span.slot);
-    if let Some(after) = &span.after {
+) -> Result<(Vec<Listing>, usize), ReadError> {
+    let Some(first) = spans.first() else { return Ok((Vec::new(), 0)) };
+    let (mut from, to) = keyspace::slot_range(first.slot);
+    if let Some(after) = &first.after {
         from.extend_from_slice(after);
         from.push(0);
     }
-    let (mut listing, mut scanned) = (Listing { entries: Vec::new(), end: true }, 0);
+    let (mut listings, mut scanned) =
+        (alloc::vec![Listing { entries: Vec::new(), end: true }; spans.len()], 0);
     store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
         scanned += 1;
-        let parsed = keyspace::parse_data_key(engine_key).filter(|(_, key)| span.contains(key));
-        let (Some((_, key)), Ok(siblings)) = (parsed, keyspace::decode_value::<SiblingsRef>(value)) else {
+        let Some((_, key)) = keyspace::parse_data_key(engine_key) else { return true };
+        let leaf = leaf_of(key);
+        let Some(at) = spans.iter().position(|span| span.leaf == leaf && span.contains(key)) else {
             return true;
         };
+        let Ok(siblings) = keyspace::decode_value::<SiblingsRef>(value) else { return true };
+        let listing = &mut listings[at];
         listing.end = listing.entries.len() < max;
         if listing.end {
             listing.entries.extend(fingerprint(&siblings).map(|digest| (Bytes::new(key), digest)));
         }
-        listing.end
+        listings.iter().any(|listing| listing.end)
     })?;
-    Ok((listing, scanned))
+    Ok((listings, scanned))
 }
 
 /// Returns the keys of a slot from `from` onwards, and deducts their [`weight`] from `budget` until it is used up.

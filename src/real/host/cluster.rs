@@ -75,6 +75,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "broken_link": member.has_broken_link,
                 "stores_late": member.stores_late,
                 "lacks_layout": member.lacks_layout,
+                "keeps_hints": member.keeps_hints,
                 "accused_by": names(&member.accusers),
                 "version": member.version,
                 "slots": member.slots,

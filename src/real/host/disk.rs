@@ -178,6 +178,12 @@ impl Disk for RealDisk {
         Ok(offset)
     }
 
+    fn evict(&mut self, file: FileName) {
+        if let Ok(open) = self.folder.file(file, false) {
+            open.evict();
+        }
+    }
+
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
         let result = self.folder.file(file, false)?.truncate(len);
         self.folder.version.fetch_add(1, Ordering::Release);

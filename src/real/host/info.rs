@@ -210,6 +210,7 @@ mod tests {
             has_broken_link: false,
             stores_late: false,
             lacks_layout: false,
+            keeps_hints: false,
             accusers: Vec::new(),
             slots: Some(7),
             is_fetching: false,

@@ -202,7 +202,7 @@ fn status(reply: &Value) -> String {
     if reply["changing"] == true {
         out += &change(reply);
     }
-    out + &lost_majority(reply).unwrap_or_else(|| successors(members))
+    out + &former_keepers(members) + &lost_majority(reply).unwrap_or_else(|| successors(members))
 }
 
 /// Describes why the members cannot agree on a change, and the way out. Returns `None` if they can agree.
@@ -236,6 +236,16 @@ fn successors(members: &[Value]) -> String {
         ))
     });
     advice.collect()
+}
+
+/// Describes the former members that still hold writes for other nodes.
+fn former_keepers(members: &[Value]) -> String {
+    let former = members.iter().filter(|it| it["slots"].is_null() && it["keeps_hints"] == true);
+    let nodes = spaced(&former.map(|member| member["node"].clone()).collect());
+    let advice = "keep them running until they have delivered these writes";
+    nodes
+        .map(|nodes| format!("WARNING: former members hold writes for other nodes: {nodes}; {advice}\n"))
+        .unwrap_or_default()
 }
 
 /// Describes the desired cluster size and anything that keeps it from following the load.

@@ -81,9 +81,9 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
         queue.extend(response.messages.into_iter().map(|message| (from, message)));
         for action in response.actions {
             let (send, messages) = match action {
-                Action::List(span) => {
-                    let listing = replicas[to].list(&span);
-                    (vec![], vec![Exchange::Keys(Page { span, listing })])
+                Action::List(spans) => {
+                    let page = |span| Exchange::Keys(Page { listing: replicas[to].list(&span), span });
+                    (vec![], spans.into_iter().map(page).collect())
                 }
                 Action::Compare(page) => {
                     let mine = replicas[to].list(&page.span);

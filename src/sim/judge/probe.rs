@@ -37,6 +37,8 @@ pub struct Probe {
     pub n: Option<u8>,
     /// Whether any node has been short of disk space.
     pub was_short: bool,
+    /// Whether any node has deleted an expired key without asking all its replicas.
+    pub has_unconfirmed_expiry: bool,
     /// Every key that appears in the history or in a hint.
     pub keys: BTreeMap<Bytes, Key>,
 }
@@ -109,6 +111,9 @@ pub fn probe(world: &World) -> Probe {
         was_short: world
             .facts()
             .any(|(fact, count)| count > 0 && matches!(fact, Fact::SpaceShort | Fact::DiskFull)),
+        has_unconfirmed_expiry: world
+            .facts()
+            .any(|(fact, count)| count > 0 && fact == Fact::ExpiredUnconfirmed),
         ..Probe::default()
     };
     let (mut named, mut floor) = (Map::default(), 0);

@@ -28,6 +28,9 @@ impl Scrub {
     }
 
     pub fn step(&mut self, disk: &mut dyn Disk, budget: u32) -> Progress {
+        if self.blocks.is_none() {
+            disk.evict(self.table.file());
+        }
         let mut pages = Pages::new(disk, None);
         if self.blocks.is_none() {
             let mut blocks = reader::blocks(&self.table, &mut pages).unwrap_or_else(|error| {

@@ -125,6 +125,10 @@ impl<D: Disk + Clone + Send + 'static> Disk for WriteBehind<D> {
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
         self.settled()?.list()
     }
+
+    fn evict(&mut self, file: FileName) {
+        self.disk.evict(file);
+    }
 }
 
 impl<D> Drop for WriteBehind<D> {

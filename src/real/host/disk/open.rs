@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 
 use crate::disk::DiskError;
 
@@ -195,6 +195,11 @@ impl OpenFile {
             }
         }
         Ok(read)
+    }
+
+    /// Asks the kernel to drop the file's clean pages from its cache.
+    pub fn evict(&self) {
+        let _unsupported = fadvise(&self.file, 0, None, Advice::DontNeed);
     }
 
     pub fn truncate(&self, len: u64) -> Result<(), DiskError> {

@@ -9,7 +9,9 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::world::operation::{Class, End, Operation};
+use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::probe::{Key, Probe};
+use crate::sim::world::operation::{Class, End, Kind, Operation};
 
 /// Checks the reads of keys that only puts and deletes have changed; [`sequence`](super::sequence) covers the other
 /// keys. Returns `None` if the history contains no expiring values.
@@ -42,8 +44,6 @@ pub fn check(history: &[Operation]) -> Option<Check> {
 fn find_hidden(history: &[&Operation], findings: &mut Findings) {
     // Each write is paired with the time at which the earlier writes to its key had all ended.
     let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> = BTreeMap::new();
-    let end =
-        |write: &Operation| write.end.filter(|_| write.class() == Class::Ok).map_or(u64::MAX, |end| end.0);
     for write in history.iter().filter(|one| one.is_write() && one.class() != Class::Rejected) {
         if write.lifetime.is_some() || writes.contains_key(&write.key) {
             let earlier = writes.entry(&write.key).or_default();
@@ -67,12 +67,56 @@ fn find_hidden(history: &[&Operation], findings: &mut Findings) {
     }
 }
 
+/// Checks that the nodes still hold each value whose expiry time was removed before it had passed. Returns `None` if
+/// the history contains no such value.
+pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
+    history.iter().find(|operation| operation.kind == Kind::Expire)?;
+    let (mut findings, mut persisted) = (Findings::default(), 0);
+    for (key, operations) in by_key(history) {
+        let Some((put, persist)) = last_persisted(&operations) else { continue };
+        let Some(held) = probe.keys.get(key).map(Key::merged) else { continue };
+        persisted += 1;
+        let is_deleted = |dot| held.clock().covers(dot) && !held.holds(dot);
+        if put.dot().is_some_and(is_deleted) {
+            let text =
+                || format!("{put}: deleted as expired, although {persist} had removed its expiry time");
+            findings.add(|| Finding::new("lost", text()).by(put).by(persist));
+        }
+    }
+    let looked_at = format!("{persisted} values outlived their original expiry time");
+    (persisted > 0).then(|| findings.conclude("persisted", looked_at))
+}
+
+/// Returns the last put to a key and the operation that removed its expiry time in time, if no other write can have
+/// affected the value. As in [`find_hidden`], writes must be further apart than any two clocks.
+fn last_persisted<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'a Operation)> {
+    let writes = || operations.iter().copied().filter(|one| one.is_write() && one.class() != Class::Rejected);
+    let put = writes().rfind(|write| write.kind != Kind::Expire).filter(|write| write.kind == Kind::Put)?;
+    let lifetime = put.lifetime?;
+    let margin = lifetime.over_from_ns.saturating_sub(lifetime.sure_until_ns);
+    let precedes = |first, second: &Operation| end(first).saturating_add(margin) < second.start.0;
+    let mut later = writes().filter(|&write| !core::ptr::eq(write, put) && !precedes(write, put));
+    let is_persist = |write: &Operation| write.kind == Kind::Expire && write.lifetime.is_none();
+    let is_in_time = |write: &&Operation| {
+        matches!(write.result, End::Written { result: 1, .. })
+            && precedes(put, write)
+            && end(write) < lifetime.sure_until_ns
+    };
+    let persist = later.clone().find(is_in_time)?;
+    later.all(|write| is_persist(write) && end(write) < lifetime.sure_until_ns).then_some((put, persist))
+}
+
+/// Returns the time after which a write can no longer take effect.
+fn end(write: &Operation) -> u64 {
+    write.end.filter(|_| write.class() == Class::Ok).map_or(u64::MAX, |end| end.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::time::{Duration, Instant};
     use crate::sim::judge::check::sample::Sample;
-    use crate::sim::world::operation::{Kind, Lifetime};
+    use crate::sim::world::operation::Lifetime;
 
     #[test]
     fn a_tombstone_must_not_hide_a_write_that_is_clearly_the_last() {
@@ -88,6 +132,25 @@ mod tests {
             check(&sample.history).is_some_and(|check| check.ok)
         };
         assert_eq!([is_ok(0, false), is_ok(0, true), is_ok(1 << 40, true)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_value_must_survive_if_its_expiry_time_was_removed_in_time() {
+        let mut sample = Sample::default();
+        let clock = sample.write(Kind::Put, None);
+        let put = sample.history[0].clone();
+        let (start, end) = (Instant(1 << 40), Some(Instant(1 << 41)));
+        let mut persist = Operation { kind: Kind::Expire, value: None, start, end, ..put };
+        let End::Written { result, .. } = &mut persist.result else { panic!("no write") };
+        *result = 1;
+        sample.history.push(persist);
+        let verdict = |sample: &mut Sample, until| {
+            sample.history[0].lifetime = Some(Lifetime::new(Instant(until), Some(Duration::ZERO)));
+            held(&sample.history, &sample.probe()).map(|check| check.ok)
+        };
+        assert_eq!(verdict(&mut sample, 1 << 42), Some(true));
+        sample.replace_held(&clock);
+        assert_eq!([1 << 42, 1 << 41].map(|until| verdict(&mut sample, until)), [Some(false), None]);
     }
 
     #[test]

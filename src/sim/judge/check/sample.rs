@@ -107,6 +107,7 @@ impl Sample {
         let key = Key { replicas: [REPLICAS.to_vec()].into(), held, hinted: vec![], floor: 0 };
         Probe {
             was_short: false,
+            has_unconfirmed_expiry: false,
             members: [].into(),
             layout: None,
             n: None,
