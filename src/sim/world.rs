@@ -113,6 +113,8 @@ pub struct World {
     trace: Trace,
     /// Whether the clients have stopped and all faults have ended.
     calm: bool,
+    /// Whether clients have been added after the calm began.
+    has_new_clients: bool,
     scratch: Scratch,
 }
 
@@ -215,6 +217,7 @@ impl World {
             observations: Vec::new(),
             trace: Trace::default(),
             calm: false,
+            has_new_clients: false,
             scratch: Scratch::default(),
             scenario,
         }
@@ -419,7 +422,7 @@ impl World {
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
             swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
-            scratch: _,
+            scratch: _, has_new_clients: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts

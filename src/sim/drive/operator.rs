@@ -18,15 +18,15 @@ pub fn act(world: &mut World, index: usize) {
         Action::Abort { node, percent } if progress(world) >= percent => {
             intervene(world, index, node, Core::abort);
         }
-        Action::Abort { .. } if !world.is_calm() => world.postpone_order(index),
+        Action::Abort { .. } if !world.have_faults_ended() => world.postpone_order(index),
         Action::Force { node } => intervene(world, index, node, Core::force),
         // A later commit may have readmitted the node.
         Action::Leave { node }
-            if world.is_calm()
+            if world.have_faults_ended()
                 && world.last_order_for(node) != Some(index)
                 && world.effects()[index].effective => {}
         Action::Leave { node } => change(world, index, Some(node), None),
-        Action::Commit { .. } if world.is_calm() => complete_commits(world, index),
+        Action::Commit { .. } if world.have_faults_ended() => complete_commits(world, index),
         Action::Commit { node, .. } => commit(world, index, node),
         Action::Replace { .. } if world.scenario().forces_takeovers() => force_takeover(world, index),
         Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
@@ -45,7 +45,7 @@ fn change(world: &mut World, index: usize, leaver: Option<usize>, n: Option<u8>)
     // An order is lost if its recipient leaves or the recipient's cluster yields to another cluster. A different node
     // may also apply an earlier order after this one. The operator therefore checks the result repeatedly once all
     // faults have ended.
-    if world.is_calm() {
+    if world.have_faults_ended() {
         world.repeat_order(index);
     }
     if orders != Orders::default() {

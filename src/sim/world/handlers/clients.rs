@@ -26,7 +26,7 @@ impl World {
         let mut scenario = Scenario::clone(&self.scenario);
         scenario.clients.push(plan);
         self.scenario = Arc::new(scenario);
-        self.calm = false;
+        (self.calm, self.has_new_clients) = (false, true);
         (first..self.clients.len() as u32).for_each(|number| self.think(number));
     }
 

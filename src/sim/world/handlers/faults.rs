@@ -123,6 +123,11 @@ impl World {
         self.calm
     }
 
+    /// Returns whether all faults have ended. Unlike the calm, this state lasts even if clients are added.
+    pub fn have_faults_ended(&self) -> bool {
+        self.calm || self.has_new_clients
+    }
+
     /// Returns the index of the operator's latest order to change N. That order supersedes all earlier ones.
     pub fn last_order_of_n(&self) -> Option<usize> {
         self.last_order(|index| self.faults[index].action.replicas().is_some())
