@@ -12,15 +12,18 @@
 //! The index entry of a key may be earlier than the key's expiry time. When such an entry is due, the node moves it. A
 //! session whose lifetime is extended with every request therefore has only one entry.
 
+mod backlog;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::OpId;
+use crate::base::id::{NodeId, OpId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
+use crate::node::expiry::backlog::ExpiryBacklog;
 use crate::node::fact::Fact;
 use crate::node::replica::store::weight;
 use crate::node::replica::{Replica, keyspace};
@@ -38,6 +41,7 @@ const SLOW: u64 = 8;
 const TURN: Duration = Duration::from_secs(3600);
 /// The disk usage, in percent, from which expired keys no longer wait for all their replicas.
 const CROWDED: u8 = 80;
+const READ: Command = Command::Get { context: None };
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
@@ -46,6 +50,7 @@ pub struct ExpiredKeys {
     /// The keys that are being read or deleted.
     open: BTreeMap<OpId, ExpiryStep>,
     pass: Option<ExpiryPass>,
+    backlog: ExpiryBacklog,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
     /// The limit on `open`. It grows with each quick success and shrinks otherwise, because operations that time out in
@@ -60,13 +65,17 @@ struct ExpiryStep {
     deadline: Instant,
     /// The number of replicas that must respond.
     level: Level,
+    /// Whether a quorum is enough if a replica fails to respond.
+    is_urgent: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct ExpiryPass {
     /// The index entry at which the pass resumes.
     next: (WallTime, Bytes),
-    /// The pass covers the keys that expired before this time.
+    /// The pass covers the index entries before this time. It is earlier than `due` in a pass over the backlog.
+    end: WallTime,
+    /// The keys that expired before this time may be deleted.
     due: WallTime,
     /// The time since which the pass has kept removing keys or index entries.
     began: Instant,
@@ -80,23 +89,28 @@ impl ExpiredKeys {
         if room == 0 || self.pass.is_none() && !self.open.is_empty() || replica.store.engine.is_full() {
             return Vec::new();
         }
-        let due = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.clock_skew_max.0));
-        let mut pass = self.pass.take().unwrap_or_else(|| {
-            // The pass lowers the bound again for each entry that it leaves in the index.
-            let from = core::mem::replace(&mut replica.store.expires_from, due);
-            ExpiryPass { next: (from.min(due), Bytes::default()), due, began: ctx.now.mono }
-        });
+        let mut pass = self.pass.take().unwrap_or_else(|| self.next_pass(replica, ctx));
         let max = room.min(ctx.config.limits.expiries_examined);
         let entries = pass.entries(max, replica, ctx);
         let (mut reads, mut done) = (Vec::new(), 0);
         for (until, key) in entries {
-            let (ended, bytes) = examine(&key, until, pass.due, replica, ctx);
+            let DueKey { ended, bytes, is_kept } = examine(&key, until, pass.due, replica, ctx);
+            let absent = ended.and_then(|_| absent_replica(&key, ctx));
+            if is_kept && (absent.is_some() || pass.end < pass.due) {
+                self.backlog.add(until, absent);
+            } else if is_kept {
+                replica.store.expires_from = replica.store.expires_from.min(until);
+            }
             // A key can have several index entries, but one read is enough.
             if let Some(ended) = ended.filter(|&ended| has_turn(&key, ended, pass.due, ctx))
-                && let Some(level) = read_level(&key, ended, pass.due, replica, ctx)
                 && !self.open.values().any(|open| open.key == key)
             {
-                reads.push(self.begin(key.clone(), Command::Get { context: None }, level, ctx));
+                let is_urgent = is_crowded(replica, ctx) || ended <= overdue(pass.due);
+                // Every change to a register reaches a majority of its replicas.
+                let level = if absent.is_some() || ctx.is_strong(&key) { Level::Quorum } else { Level::All };
+                if absent.is_none() || is_urgent {
+                    reads.push(self.begin(key.clone(), READ, (level, is_urgent), ctx));
+                }
             }
             if ended.is_none() {
                 self.advanced = ctx.now.mono;
@@ -112,14 +126,33 @@ impl ExpiredKeys {
         reads
     }
 
+    /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
+    fn next_pass(&mut self, replica: &mut Replica, ctx: &Context) -> ExpiryPass {
+        let due = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.clock_skew_max.0));
+        if let Some(from) = self.backlog.release(is_crowded(replica, ctx), ctx) {
+            replica.store.expires_from = replica.store.expires_from.min(from);
+        }
+        let (from, end) = match self.backlog.take_before(overdue(due)) {
+            Some(from) => (from, overdue(due)),
+            None => (core::mem::replace(&mut replica.store.expires_from, due).min(due), due),
+        };
+        ExpiryPass { next: (from, Bytes::default()), end, due, began: ctx.now.mono }
+    }
+
     fn window(&self, ctx: &Context) -> usize {
         self.window.max(WINDOW_MIN).min(ctx.config.limits.expired_deleted)
     }
 
-    fn begin(&mut self, key: Bytes, command: Command, level: Level, ctx: &mut Context) -> (OpId, Request) {
+    fn begin(
+        &mut self,
+        key: Bytes,
+        command: Command,
+        (level, is_urgent): (Level, bool),
+        ctx: &mut Context,
+    ) -> (OpId, Request) {
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
-        self.open.insert(op, ExpiryStep { key: key.clone(), deadline, level });
+        self.open.insert(op, ExpiryStep { key: key.clone(), deadline, level, is_urgent });
         let options = match level {
             // Only a sloppy read includes the nodes that keep hints.
             Level::All => Options { r: Some(level), pr: Some(level), ..Options::of(Word::Available) },
@@ -133,7 +166,8 @@ impl ExpiredKeys {
         self.open.contains_key(&op)
     }
 
-    /// Ends `op`. Returns a request to delete the key if `op` was a successful read that found no live value.
+    /// Ends `op`. Returns a request to delete the key if `op` was a successful read that found no live value, or to
+    /// read it from a quorum if the delete cannot wait for all replicas.
     pub fn on_outcome(
         &mut self,
         op: OpId,
@@ -142,7 +176,7 @@ impl ExpiredKeys {
         ctx: &mut Context,
     ) -> Option<(OpId, Request)> {
         let is_full = self.open.len() >= self.window(ctx);
-        let ExpiryStep { key, deadline, level } = self.open.remove(&op)?;
+        let ExpiryStep { key, deadline, level, is_urgent } = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         let timeout = ctx.config.consistency.timeout;
         let is_quick = (ctx.now.mono + timeout).since(deadline) <= timeout.divided(SLOW);
@@ -159,7 +193,10 @@ impl ExpiredKeys {
                 ctx.fact(Fact::ExpiredDeleted);
                 ctx.out.facts.extend((level != Level::All).then_some(Fact::ExpiredUnconfirmed));
                 self.advanced = ctx.now.mono;
-                Some(self.begin(key, Command::Delete { context: Some(context) }, Level::Quorum, ctx))
+                Some(self.begin(key, Command::Delete { context: Some(context) }, (Level::Quorum, false), ctx))
+            }
+            None | Some(Outcome::Rejected(_)) if level == Level::All && is_urgent => {
+                Some(self.begin(key, READ, (Level::Quorum, false), ctx))
             }
             _ => {
                 if is_full {
@@ -185,7 +222,7 @@ impl ExpiryPass {
     /// Returns up to `max` of the remaining index entries, earliest first. Stops early at a damaged block.
     fn entries(&self, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
         let (from, to) =
-            (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.due, b""));
+            (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.end, b""));
         let mut keys = Vec::new();
         let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
             keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
@@ -199,15 +236,18 @@ impl ExpiryPass {
     }
 }
 
-/// Examines the index entry for `key` and `until`. Returns the time at which the key's local data expired, if that time
-/// is not after `due`, and the size of the data. Otherwise, moves the entry to the key's current expiry time, if any.
-fn examine(
-    key: &Bytes,
-    until: WallTime,
-    due: WallTime,
-    replica: &mut Replica,
-    ctx: &mut Context,
-) -> (Option<WallTime>, usize) {
+/// The state of a key whose index entry is due.
+struct DueKey {
+    /// The time at which the key's local data expired, if that time is due.
+    ended: Option<WallTime>,
+    bytes: usize,
+    /// Whether the entry is still in the index.
+    is_kept: bool,
+}
+
+/// Examines the index entry for `key` and `until`. Unless the key has expired by `due`, moves the entry to the key's
+/// current expiry time, if any.
+fn examine(key: &Bytes, until: WallTime, due: WallTime, replica: &mut Replica, ctx: &mut Context) -> DueKey {
     let store = &mut replica.store;
     let held = store.look_at(key, ctx.disk, |held| {
         (held.ends().filter(|_| !held.holds_all().is_empty()), held.value_bytes())
@@ -219,10 +259,7 @@ fn examine(
     let is_removed = ended.is_none()
         && ends.is_none_or(|ends| store.index_expiry(key, ends, ctx.disk).is_ok())
         && store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_ok();
-    if !is_removed {
-        store.expires_from = store.expires_from.min(until);
-    }
-    (ended, bytes)
+    DueKey { ended, bytes, is_kept: !is_removed }
 }
 
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
@@ -232,21 +269,19 @@ fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool 
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }
 
-/// Returns how many replicas must confirm that a key has expired, or `None` if the key has to wait for one of them.
-fn read_level(
-    key: &Bytes,
-    ended: WallTime,
-    due: WallTime,
-    replica: &Replica,
-    ctx: &Context,
-) -> Option<Level> {
-    let is_crowded = ctx.view.own_standing().load.fill >= CROWDED || replica.store.engine.is_short_of_space();
-    // Every change to a register reaches a majority of its replicas.
-    if ctx.is_strong(key) || is_crowded || due.0.saturating_sub(ended.0) >= TURN.0 {
-        return Some(Level::Quorum);
-    }
-    let replicas = ctx.placement?.replicas(slot_of(key));
-    replicas.iter().all(|&node| ctx.responds(node)).then_some(Level::All)
+/// Returns an unresponsive replica that may be the only one to know that the key's lifetime was extended.
+fn absent_replica(key: &Bytes, ctx: &Context) -> Option<NodeId> {
+    let replicas = ctx.placement.filter(|_| !ctx.is_strong(key))?.replicas(slot_of(key));
+    replicas.iter().copied().find(|&node| !ctx.responds(node))
+}
+
+/// Returns the expiry time up to which keys no longer wait for all their replicas.
+fn overdue(due: WallTime) -> WallTime {
+    WallTime(due.0.saturating_sub(TURN.0))
+}
+
+fn is_crowded(replica: &Replica, ctx: &Context) -> bool {
+    ctx.view.own_standing().load.fill >= CROWDED || replica.store.engine.is_short_of_space()
 }
 
 #[cfg(test)]
@@ -333,19 +368,28 @@ mod tests {
     }
 
     #[test]
-    fn the_window_grows_with_quick_successes_and_shrinks_if_a_quorum_is_slow() {
+    fn the_window_grows_with_quick_successes_and_shrinks_with_failures() {
         let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         let slow = bench.shared.config.consistency.timeout.divided(2);
-        // After a turn, the node reads from a quorum.
-        let windows = [Duration::ZERO, Duration::ZERO, slow, TURN, slow].map(|delay| {
+        let windows = [(Duration::ZERO, true), (Duration::ZERO, true), (slow, true), (slow, false)];
+        let windows = windows.map(|(delay, is_found)| {
             let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
             bench.pass(delay);
-            bench
-                .act(|replica, ctx| expiry.on_outcome(op, found(core::slice::from_ref(&live)), replica, ctx));
+            let outcome = found(core::slice::from_ref(&live)).filter(|_| is_found);
+            bench.act(|replica, ctx| expiry.on_outcome(op, outcome, replica, ctx));
             expiry.window - WINDOW_MIN
         });
-        assert_eq!(windows, [1, 2, 2, 2, 1]);
+        assert_eq!(windows, [1, 2, 2, 1]);
+    }
+
+    #[test]
+    fn an_overdue_key_is_read_from_a_quorum_if_the_read_from_all_replicas_fails() {
+        let ((mut bench, _), mut expiry) = (expiring(), ExpiredKeys::default());
+        bench.pass(TURN.saturating_mul(2));
+        let (op, first) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
+        let second = bench.act(|replica, ctx| expiry.on_outcome(op, None, replica, ctx)).expect("a read").1;
+        assert_eq!([first, second].map(|read| read.options.r), [Some(Level::All), Some(Level::Quorum)]);
     }
 
     #[test]

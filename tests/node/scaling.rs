@@ -129,3 +129,17 @@ fn the_hints_of_a_dead_former_member_do_not_keep_the_cluster_from_shrinking() {
         assert!(node.look().status().nodes_wanted < 5, "{:?}", node.look().status());
     }
 }
+
+#[test]
+fn a_spare_that_restarts_at_the_address_of_a_member_does_not_evict_that_member() {
+    let mut table = table(Join::Auto);
+    let (member, mut spare) = (table.crash(3), table.crash(4));
+    // The table identifies a process and its disk by its address.
+    let disk = table.disks.remove(&4).expect("a disk");
+    table.disks.insert(3, disk);
+    spare.address = member.address;
+    table.boot(spare).expect("the spare starts");
+    table.advance(Duration::from_secs(30));
+    assert!(table.nodes[&1].look().knows(NodeId(4)));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+}

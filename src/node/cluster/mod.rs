@@ -238,7 +238,10 @@ impl Cluster {
         for node in self.view.watchers(WATCHERS) {
             self.gossip_to(node, Audience::Neighbour, rng, out);
         }
-        let strangers: Vec<Address> = self.seeds.iter().filter_map(Seed::stranger).cloned().collect();
+        let is_gone =
+            |node| self.view.is_down(node) && self.placement().is_some_and(|it| it.member(node).is_none());
+        let strangers: Vec<Address> =
+            self.seeds.iter().filter_map(|seed| seed.stranger(is_gone)).cloned().collect();
         for address in strangers {
             let gossip = Box::new(self.gossip(Audience::Anybody, rng, out));
             out.sends.push(Send { to: Target::Address(address), message: Message::Gossip(gossip) });

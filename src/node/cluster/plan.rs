@@ -203,6 +203,7 @@ pub fn next(
             let is_welcome = standing.join != Join::Spare && !view.has_unheard() && fits(card, &members);
             match members.iter_mut().find(|member| member.node != me && has_address(member, card, &known)) {
                 Some(member) if only_replaces && usable(member.node) => {}
+                Some(_) if !is_ordered && may_have_moved(card, view) => {}
                 None if only_replaces || !is_ordered && !is_welcome => {}
                 Some(member) => {
                     lost.push(member.node);
@@ -213,8 +214,8 @@ pub fn next(
         }
     }
     members.sort_by_key(|member| member.node);
-    let may_join = |node| is_ready(node) && (is_automatic || orders.contains_key(&node));
-    lost.extend(succeeded(&members, placement, &known, may_join));
+    let admits = |new: &Card| orders.contains_key(&new.node) || is_automatic && !may_have_moved(new, view);
+    lost.extend(succeeded(&members, placement, &known, |new| is_ready(new.node) && admits(new)));
     if members == current.members() && n == current.n && lost.is_empty() {
         return None;
     }
@@ -229,6 +230,12 @@ pub fn next(
 fn fits(card: &Card, members: &[Member]) -> bool {
     let taken: u64 = members.iter().map(|member| u64::from(member.capacity)).sum();
     taken + u64::from(card.capacity) <= CAPACITY_SUM_MAX
+}
+
+/// Returns whether a node is a spare that has run before. If it has a member's address, that does not prove that the
+/// member has lost its disk: the addresses may simply have been reassigned.
+fn may_have_moved(card: &Card, view: &ClusterView) -> bool {
+    view.standing(card.node).join == Join::Spare && card.generation.count > 1
 }
 
 /// Returns whether `node` is running at the address of a member that is down.
@@ -265,7 +272,7 @@ fn succeeded<'a>(
     members: &'a [Member],
     placement: &'a Placement,
     known: &'a [(&Card, bool)],
-    is_successor: impl Fn(NodeId) -> bool + 'a,
+    is_successor: impl Fn(&Card) -> bool + 'a,
 ) -> impl Iterator<Item = NodeId> + 'a {
     let cards = || known.iter().map(|(card, _)| *card);
     let departs = move |old: &&Card| {
@@ -274,7 +281,7 @@ fn succeeded<'a>(
             && !placement.layout().is_lost(old.node)
     };
     let succeeds = move |new: &Card, old: &Card| {
-        new.address == old.address && placement.member(new.node).is_none() && is_successor(new.node)
+        new.address == old.address && placement.member(new.node).is_none() && is_successor(new)
     };
     cards().filter(departs).filter(move |old| cards().any(|new| succeeds(new, old))).map(|old| old.node)
 }

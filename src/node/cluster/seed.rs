@@ -32,9 +32,10 @@ impl Seed {
         self.member
     }
 
-    /// Returns this seed's address if no known member has that address.
-    pub fn stranger(&self) -> Option<&Address> {
-        self.member.is_none().then_some(&self.address)
+    /// Returns this seed's address if no known node has that address, or only one that `is_gone`. A new node at the
+    /// address of a seed must hear from the cluster before it founds another.
+    pub fn stranger(&self, is_gone: impl Fn(NodeId) -> bool) -> Option<&Address> {
+        self.member.is_none_or(is_gone).then_some(&self.address)
     }
 }
 
@@ -59,12 +60,12 @@ mod tests {
     fn a_seed_becomes_a_stranger_again_when_its_member_changes_address() {
         let mut seed = Seed { address: Address("a".into()), member: None };
         seed.hear_of(&card(1, "b"));
-        assert!(seed.stranger().is_some());
+        assert!(seed.stranger(|_| false).is_some());
         seed.hear_of(&card(1, "a"));
-        assert!(seed.stranger().is_none());
+        assert!(seed.stranger(|_| false).is_none());
         seed.hear_of(&card(2, "b"));
-        assert!(seed.stranger().is_none());
+        assert!(seed.stranger(|_| false).is_none());
         seed.hear_of(&card(1, "c"));
-        assert!(seed.stranger().is_some());
+        assert!(seed.stranger(|_| false).is_some());
     }
 }

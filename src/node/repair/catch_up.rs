@@ -103,7 +103,11 @@ fn slots_within(stored: u64, slots: impl Fn() -> usize, max: usize) -> usize {
 
 /// Invites the peer to send another batch if the batch ending with slot `last` had many `differing` leaves.
 pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
-    if 2 * differing >= batch_slots(replica, ctx) && may_hurry(replica, ctx) {
+    let (slots, max) = (batch_slots(replica, ctx), ctx.config.limits.exchange_slots);
+    // On average, a round of small batches must examine as many slots as one full batch. Otherwise, slots with writes
+    // in flight would crowd out the real differences.
+    let is_due = 2 * differing >= slots || slots < max && ctx.rng.below(max as u64) >= slots as u64;
+    if is_due && may_hurry(replica, ctx) {
         let is_strained = ctx.clients.note_transfer() || is_behind(replica);
         ctx.send(peer.node, Message::exchange(Exchange::Compared { last, is_strained }));
     }

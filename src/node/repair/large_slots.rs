@@ -31,6 +31,10 @@ impl LargeSlots {
         }
     }
 
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.0.contains_key(&slot)
+    }
+
     /// Returns whether a listing of one of the slot's leaves may start. The choice among the leaves of a large slot is
     /// random, so that a leaf that always differs cannot starve the others.
     pub fn admits(&self, slot: Slot, now: Instant, rng: &mut Stream) -> bool {

@@ -50,6 +50,10 @@ impl MerkleRepair {
     pub fn list(&mut self, to: NodeId, mut spans: Vec<Span>, replica: &mut Replica, ctx: &mut Context) {
         spans.retain(|span| span.after.is_some() || self.large.admits(span.slot, ctx.now.mono, ctx.rng));
         let listings = self.read(&spans, replica, ctx);
+        // Each further page of a listing is another scan.
+        if spans.first().is_some_and(|span| self.large.contains(span.slot)) {
+            spans.truncate(1);
+        }
         for (span, listing) in spans.into_iter().zip(listings) {
             ctx.fact(Fact::ExchangeDiffered);
             ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));

@@ -33,12 +33,10 @@ const PIPELINE_MAX: usize = 128 << 20;
 /// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
 /// or the partial request would stay in memory indefinitely.
 pub const STALL: Duration = Duration::from_secs(30);
-/// The maximum time spent reading and discarding the rest of a rejected request.
+/// The maximum time spent reading and discarding input before a connection is closed.
 const DISCARDING: Duration = Duration::from_secs(1);
 /// The number of bytes that a client may send without authenticating.
 const UNAUTHENTICATED_MAX: usize = 4 * STRANGER_MAX;
-/// The number of bytes that fit in any client's receive buffer.
-const WINDOW: usize = 32 << 10;
 
 /// The server for one member's client connections.
 #[derive(Clone, Debug)]
@@ -80,7 +78,6 @@ impl Clients {
             used: 0,
             output: Vec::new(),
             written: 0,
-            sent: 0,
             unauthenticated: 0,
             ended: false,
             rests_until: None,
@@ -104,7 +101,8 @@ async fn end(transport: &mut Transport) -> io::Result<()> {
 }
 
 /// Reads and discards input for a short time. If the connection were closed immediately, a client still sending a long
-/// request would fail with a broken pipe and never see the reply explaining what was wrong.
+/// request would fail with a broken pipe and never see the reply explaining what was wrong. Further input would also
+/// reset the connection, which destroys any replies that are still in the kernel's buffer.
 async fn discard(transport: &mut Transport) -> io::Result<()> {
     let mut input = Vec::with_capacity(READ);
     let rest = async {
@@ -148,8 +146,6 @@ struct Connection {
     /// The encoded replies. The first `written` bytes have already been sent.
     output: Vec<u8>,
     written: usize,
-    /// The number of bytes sent over the whole connection.
-    sent: usize,
     /// The number of bytes consumed since the client was last known to be authenticated.
     unauthenticated: usize,
     /// Whether the client has half-closed the connection.
@@ -159,14 +155,10 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run(mut self, patience: Duration, stop: watch::Receiver<bool>) -> io::Result<()> {
-        let mut stopping = stop.clone();
-        let mut stopping = pin!(stopping.wait_for(|&stop| stop));
+    async fn run(mut self, patience: Duration, mut stop: watch::Receiver<bool>) -> io::Result<()> {
+        let mut stopping = pin!(stop.wait_for(|&stop| stop));
         loop {
             while self.turn()? {
-                tokio::task::yield_now().await;
-            }
-            if !self.session.is_known() {
                 tokio::task::yield_now().await;
             }
             let rest = self.session.rest();
@@ -177,10 +169,7 @@ impl Connection {
             let over = self.session.is_closing() || self.ended;
             if over && self.session.is_idle() && self.output.is_empty() {
                 end(&mut self.transport).await?;
-                // Further input would reset a closed connection, which destroys the replies that are still in the
-                // kernel's buffer. A node that is stopping waits only if there may be such replies.
-                let is_hurried = *stop.borrow() && self.sent <= WINDOW;
-                return if self.ended || is_hurried { Ok(()) } else { discard(&mut self.transport).await };
+                return if self.ended { Ok(()) } else { discard(&mut self.transport).await };
             }
             // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
             let is_full = self.input.len() - self.used >= self.ahead_max().max(self.session.needed());
@@ -229,9 +218,9 @@ impl Connection {
 
     /// Passes input to the session and sends the replies until neither step can proceed without blocking. (The session
     /// stops accepting input while too many replies are unsent, so sending a reply may unblock the session.) Returns
-    /// true if the turn ended early so that a long pipeline does not hold up the thread.
+    /// true if the caller should yield and call again, so that a fast client does not hold up the thread.
     fn turn(&mut self) -> io::Result<bool> {
-        let until = self.used + 2 * AHEAD_MAX;
+        let start = self.used;
         loop {
             let taken = self.session.feed(&self.input[self.used..], self.output.len());
             self.used += taken;
@@ -239,7 +228,7 @@ impl Connection {
             if self.unauthenticated > UNAUTHENTICATED_MAX {
                 self.session.close();
             }
-            if self.used > until && self.long_pipeline.is_some() {
+            if self.used - start > 2 * AHEAD_MAX && self.long_pipeline.is_some() {
                 return Ok(true);
             }
             // The proof precedes the reply, so a client that has received a reply is never evicted.
@@ -255,6 +244,8 @@ impl Connection {
                 break;
             }
         }
+        // Input that needs nothing from the node never makes this task wait.
+        let is_greedy = self.used - start >= READ / 2 && self.session.is_idle();
         // Moving a long pipeline's input after every batch would take quadratic time.
         if self.used >= self.input.len() / 2 {
             self.input.drain(..core::mem::take(&mut self.used));
@@ -266,7 +257,7 @@ impl Connection {
             // Free the memory used by a large value.
             self.input = Vec::new();
         }
-        Ok(false)
+        Ok(is_greedy)
     }
 
     /// Sends as many replies as the socket accepts without blocking (nearly always all of them). Returns whether
@@ -287,7 +278,6 @@ impl Connection {
     fn wrote(&mut self, bytes: usize) {
         self.traffic.sent.add(bytes);
         self.written += bytes;
-        self.sent = self.sent.saturating_add(bytes);
         assert!(self.written <= self.output.len());
         if self.written == self.output.len() {
             self.output.clear();

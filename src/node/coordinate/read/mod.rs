@@ -207,9 +207,14 @@ impl Reads {
                 early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
-            // The sender does not replicate the slot under a newer layout that this node has not seen yet.
-            // The read restarts once this node learns of that layout.
-            Held::Hints(_) => return ctx.fact(Fact::FetchLate),
+            // The sender no longer replicates the slot. The read restarts once this node has the sender's layouts.
+            Held::Hints(_) => {
+                // Unlike a newer layout, the end of a change does not show in the sender's frames.
+                if ctx.placement.is_some_and(|placement| placement.history().is_changing()) {
+                    ctx.send(node, Message::LayoutWanted);
+                }
+                return ctx.fact(Fact::FetchLate);
+            }
         }
         self.advance(op, replica, ctx);
     }

@@ -76,6 +76,14 @@ pub enum Learned {
     TooLittle(Rejection),
 }
 
+/// Returns whether another node may keep hints for this one. A former member that is down never reports that its hints
+/// are gone.
+fn awaits_hints(route: &Route, ctx: &Context) -> bool {
+    let keepers = ctx.view.keepers();
+    let may_deliver = |node| !ctx.view.is_down(node) || route.placement.member(node).is_some();
+    keepers.has_any_for(ctx.me()) && keepers.of([ctx.me()]).into_iter().any(may_deliver)
+}
+
 /// Returns the quorum whose copies this node must merge before it coordinates a client's write, if there is one.
 ///
 /// With a strict quorum, every edit and every plain delete catches up, so its effect and its reply are the same as on a
@@ -89,7 +97,7 @@ pub fn must_catch_up(
 ) -> Option<Quorum> {
     let must = match command {
         Command::Edit { edits } if consistency.sloppy => {
-            (edits.iter().any(Edit::removes) || ctx.view.keepers().has_any_for(ctx.me()))
+            (edits.iter().any(Edit::removes) || awaits_hints(route, ctx))
                 && certainty(route, ctx) != Certainty::Alone
         }
         Command::Edit { .. }

@@ -1,0 +1,62 @@
+//! [`ExpiryBacklog`]: the expired keys that are waiting for an absent replica.
+//!
+//! During an outage, such keys can number in the millions. Ordinary passes leave them out, so that they do not delay
+//! the keys whose replicas are all up.
+
+use alloc::collections::BTreeSet;
+
+use crate::base::id::NodeId;
+use crate::base::time::WallTime;
+use crate::node::context::Context;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct ExpiryBacklog {
+    /// A lower bound on the index entries of the waiting keys.
+    from: Option<WallTime>,
+    /// The replicas for which they are waiting.
+    absent: BTreeSet<NodeId>,
+    /// Whether the latest pass was over the backlog.
+    had_turn: bool,
+}
+
+impl ExpiryBacklog {
+    /// Adds the index entry for `until`.
+    pub fn add(&mut self, until: WallTime, absent: Option<NodeId>) {
+        self.from = Some(self.from.map_or(until, |from| from.min(until)));
+        self.absent.extend(absent);
+    }
+
+    /// Empties the backlog and returns its lower bound if the disk `is_crowded`, or if an absent replica has returned
+    /// or left the cluster.
+    pub fn release(&mut self, is_crowded: bool, ctx: &Context) -> Option<WallTime> {
+        let has_left = |node| ctx.placement.is_none_or(|placement| placement.member(node).is_none());
+        let is_over = is_crowded || self.absent.iter().any(|&node| ctx.responds(node) || has_left(node));
+        is_over.then(|| core::mem::take(self).from)?
+    }
+
+    /// Removes the entries before `end` and returns their lower bound. At most every other call succeeds, so that
+    /// ordinary passes continue.
+    pub fn take_before(&mut self, end: WallTime) -> Option<WallTime> {
+        self.had_turn = !self.had_turn && self.from.is_some_and(|from| from < end);
+        let rest = Some(end).filter(|_| !self.absent.is_empty());
+        self.had_turn.then(|| core::mem::replace(&mut self.from, rest))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn only_the_overdue_part_is_revisited_until_the_replica_returns() {
+        let (mut bench, mut backlog) = (Bench::new(3), ExpiryBacklog::default());
+        bench.act(|_, ctx| ctx.note_closed(NodeId(2)));
+        [20, 10, 90].into_iter().for_each(|until| backlog.add(WallTime(until), Some(NodeId(2))));
+        assert_eq!(bench.act(|_, ctx| backlog.release(false, ctx)), None);
+        let starts = [5, 30, 40, 50].map(|end| backlog.take_before(WallTime(end)).map(|from| from.0));
+        assert_eq!(starts, [None, Some(10), None, Some(30)]);
+        backlog.add(WallTime(60), Some(NodeId(3)));
+        assert_eq!(bench.act(|_, ctx| backlog.release(false, ctx)), Some(WallTime(50)));
+    }
+}
