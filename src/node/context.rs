@@ -192,6 +192,14 @@ impl Context<'_> {
         }
     }
 
+    /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not
+    /// show in a node's frames.
+    pub fn ask_whether_change_ended(&mut self, node: NodeId) {
+        if self.placement.is_some_and(|placement| placement.history().is_changing()) {
+            self.send(node, Message::LayoutWanted);
+        }
+    }
+
     pub fn fact(&mut self, fact: Fact) {
         self.out.facts.push(fact);
     }

@@ -209,10 +209,7 @@ impl Reads {
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
             // The sender no longer replicates the slot. The read restarts once this node has the sender's layouts.
             Held::Hints(_) => {
-                // Unlike a newer layout, the end of a change does not show in the sender's frames.
-                if ctx.placement.is_some_and(|placement| placement.history().is_changing()) {
-                    ctx.send(node, Message::LayoutWanted);
-                }
+                ctx.ask_whether_change_ended(node);
                 return ctx.fact(Fact::FetchLate);
             }
         }

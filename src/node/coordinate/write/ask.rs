@@ -16,7 +16,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::causal::types::edit::Edit;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -70,6 +70,8 @@ impl Quorum {
 pub enum Learned {
     /// How certain this node now is of its own earlier writes to the key.
     Own(Certainty),
+    /// The key's replicas have changed, so the write has to start over.
+    Moved,
     /// This node has caught up as far as the request requires.
     Latest,
     /// Too few replicas have answered for a strict request.
@@ -129,6 +131,12 @@ impl Question {
                 Learned::TooLittle(Rejection::Timeout { knob, answers: have, needed })
             }
         }
+    }
+
+    /// Returns whether the query needs a quorum of replicas that have since changed.
+    fn has_moved(&self, ctx: &Context) -> bool {
+        let (Some(quorum), Some(placement)) = (&self.quorum, ctx.placement) else { return false };
+        Route { placement, slot: slot_of(&self.request.key), zone: &self.zone }.replicas() != quorum.replicas
     }
 
     /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.
@@ -222,6 +230,9 @@ impl Questions {
         let is_replica =
             ctx.placement.is_some_and(|placement| placement.owns(node, slot_of(&question.request.key)));
         let is_unaware = is_replica && matches!(held, Held::Hints(_));
+        if is_unaware {
+            ctx.ask_whether_change_ended(node);
+        }
         // The quorum may need that replica, so it is asked again once it has had time to learn the layout.
         if !is_unaware || question.quorum.is_none() {
             question.waits_for.remove(at);
@@ -249,11 +260,25 @@ impl Questions {
         if !matches!(question.learned(), Learned::TooLittle(_)) {
             return self.give_up(op, ctx);
         }
+        if question.has_moved(ctx) {
+            ctx.fact(Fact::RequestMoved);
+            return self.end(op, ctx).map(|(question, _)| (question, Learned::Moved));
+        }
         for &node in &question.waits_for {
             ctx.send(node, Message::Fetch { op, key: question.request.key.clone(), digest: false });
         }
         question.late = ctx.wait(op, ctx.now.mono.since(question.started));
         None
+    }
+
+    /// Makes each query whose replicas have changed [hurry](Questions::hurry) at once.
+    pub fn relocate(&mut self, ctx: &mut Context) {
+        for (&op, question) in &mut self.0 {
+            if matches!(question.learned(), Learned::TooLittle(_)) && question.has_moved(ctx) {
+                ctx.end_wait(op, question.late);
+                question.late = ctx.wait(op, Duration::ZERO);
+            }
+        }
     }
 
     /// Gives up on a query that some replicas have not answered in time.

@@ -106,7 +106,7 @@ impl Writes {
         let certainty = match learned {
             Some(Learned::TooLittle(rejection)) => return Err(rejection),
             Some(Learned::Own(certainty)) => certainty,
-            Some(Learned::Latest) | None => ask::certainty(route, ctx),
+            Some(Learned::Latest | Learned::Moved) | None => ask::certainty(route, ctx),
         };
         if learned.is_none()
             && let quorum @ Some(_) = ask::must_catch_up(&request.command, route, consistency, ctx)
@@ -212,7 +212,8 @@ impl Writes {
             Some(_) if replica.is_backlogged(ctx.me(), ctx) => Err(Rejection::Overloaded),
             Some(placement) => {
                 let route = Route { placement, slot, zone: &zone };
-                self.begin_if_sure(asker, &route, &request, &consistency, Some(learned), replica, ctx)
+                let learned = Some(learned).filter(|&learned| learned != Learned::Moved);
+                self.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx)
             }
         };
         if let Err(rejection) = begun {
@@ -332,6 +333,7 @@ impl Writes {
     /// received before the change no longer count. A replica that already has the write simply acknowledges it again.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
+        self.questions.relocate(ctx);
         let open = self.open.iter().filter(|(_, write)| !write.replied);
         for op in open.map(|(&op, _)| op).collect::<Vec<_>>() {
             let Some(write) = self.open.get(&op) else { continue };
