@@ -366,8 +366,8 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
         whole(field, least.into()..=256 << 20)
     })?;
     // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
-    // had in memory.
-    node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
+    // had in memory: two memtables, each of which can grow to twice its size while flushes are behind.
+    node.storage.reserve_bytes = (5 * node.storage.memtable_bytes).min(1 << 30);
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
 
@@ -450,7 +450,7 @@ mod tests {
         let config = read(MINIMAL, &over).expect("the file is valid");
         let mut defaults = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
         defaults.storage.memtable_bytes = memtable::default_bytes(Path::new("d"), 1);
-        defaults.storage.reserve_bytes = 3 * defaults.storage.memtable_bytes;
+        defaults.storage.reserve_bytes = 5 * defaults.storage.memtable_bytes;
         defaults.value_max = VALUE_USUAL_MAX;
         defaults.clients = Some(Address("127.0.0.1:1".into()));
         assert_eq!(config.node, defaults);

@@ -1,7 +1,7 @@
 //! The default memtable size of a real node.
 //!
 //! A large memtable makes writes faster, because compaction rewrites each entry less often. However, the disk reserve
-//! is three times the size of the memtable, and a small file system cannot spare that much space. (The core's own
+//! is five times the size of the memtable, and a small file system cannot spare that much space. (The core's own
 //! default is smaller, so that short simulations still flush.)
 
 use std::path::{self, Path};
@@ -10,7 +10,7 @@ use std::path::{self, Path};
 pub const USUAL_BYTES: u64 = 64 << 20;
 /// The default size on the smallest file systems and in `kvnode dev`, in bytes.
 pub const SMALL_BYTES: u64 = 8 << 20;
-/// The minimum ratio of a member's share of the file system to its memtable size. This ratio limits the reserve to 5%
+/// The minimum ratio of a member's share of the file system to its memtable size. This ratio limits the reserve to 8%
 /// of the share.
 const SHARE_RATIO: u64 = 64;
 

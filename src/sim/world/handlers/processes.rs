@@ -8,8 +8,7 @@ use crate::disk::{Disk, DiskError};
 use crate::node::open::OpenError;
 use crate::node::outbox::{Halt, Outbox};
 use crate::sim::world::World;
-use crate::sim::world::disk::Files;
-use crate::sim::world::disk::Unsynced;
+use crate::sim::world::disk::{DiskFault, Files, Unsynced};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Effect, Moment};
 use crate::sim::world::host::Doom;
@@ -223,9 +222,11 @@ impl World {
 
     /// A node must be able to start with damaged tables, so only other damage justifies a refusal.
     fn has_harmed_more_than_tables(&self) -> bool {
-        self.faults.iter().zip(&self.effects).any(|(fault, effect)| {
-            effect.effective
-                && matches!(fault.action, Action::Damage { files: Files::Any, .. } | Action::Disk { .. })
+        let mut effective = self.faults.iter().zip(&self.effects).filter(|(_, effect)| effect.effective);
+        effective.any(|(fault, _)| match fault.action {
+            Action::Damage { files, .. } => files == Files::Any,
+            Action::Disk { what, .. } => !matches!(what, DiskFault::Full { .. }),
+            _ => false,
         })
     }
 }
