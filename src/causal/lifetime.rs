@@ -132,7 +132,8 @@ impl Siblings {
         if matches!(edits, [Edit { update: Update::Expire(_), .. }]) && !self.exists(now) {
             // The siblings and tombstones stay, because a delete may need its tombstone for a second round.
             let dot = self.number(write);
-            self.remember(write, dot, 1, Replaced::Nothing);
+            // With `Replaced::Nothing`, the lack of a part would look like a replacement and undo a retry elsewhere.
+            self.remember(write, dot, 1, Replaced::Seen(0));
             return Ok(Edited { dot, result: 0 });
         }
         let is_hidden = self.is_live(now) && !self.exists(now);
@@ -170,7 +171,7 @@ fn has_passed(until: Option<WallTime>, now: WallTime) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::NodeId;
+    use crate::base::id::{NodeId, RequestId};
     use crate::causal::dot::Actor;
 
     fn by(node: u64, stamp: u64) -> Write {
@@ -312,5 +313,16 @@ mod tests {
         edit(&mut set, by(1, 13), Update::TakeOut("a".into()));
         edit(&mut set, by(1, 14), Update::Add("b".into()));
         assert_eq!(set.until(), None, "a new set must not inherit the old lifetime");
+    }
+
+    #[test]
+    fn an_attempt_that_found_no_key_does_not_undo_its_retry() {
+        let attempt = |node| Write { id: Some(RequestId::default()), ..by(node, 20) };
+        let (mut first, mut retry) = (Siblings::default(), Siblings::default());
+        edit(&mut retry, by(2, 10), Update::Add("member".into()));
+        edit(&mut first, attempt(1), Update::Expire(Some(WallTime(50))));
+        edit(&mut retry, attempt(2), Update::Expire(Some(WallTime(50))));
+        retry.merge(&first);
+        assert_eq!(retry.until(), Some(WallTime(50)));
     }
 }

@@ -17,6 +17,9 @@ pub const ACTOR: Actor = Actor { node: NodeId(0), epoch: 0 };
 /// for the first eight years of a cluster that sweeps every minute, and they still fit in an `i64`.
 const TAKEN_OVER: u64 = 1 << 62;
 
+/// The highest revision in a valid state. It leaves room for the changes that one round applies to the state.
+pub const REVISION_MAX: u64 = u64::MAX - (1 << 24);
+
 /// Returns the dot under which another cluster [takes over](crate::causal::renumber) a register's version.
 pub fn renumbered(dot: Dot) -> Dot {
     Dot { counter: dot.counter | TAKEN_OVER, ..dot }

@@ -22,6 +22,7 @@ use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
 use crate::causal::done::{Done, Entry, Replaced};
 use crate::causal::dot::{Actor, Dot, Write};
+use crate::causal::register;
 use crate::causal::types::part::{PartContent, TypedPart};
 
 /// A value or tombstone created by one write.
@@ -172,6 +173,7 @@ impl<V: Value> SiblingsOf<V> {
             && are_named(&self.parts, &self.clock)
             && self.accepted.as_ref().is_none_or(|accepted| accepted.is_valid())
             && (self.accepted.is_none() || self.versions.len() == 1 && self.parts.is_empty())
+            && (self.accepted.is_none() || register::revision(&self.clock) <= register::REVISION_MAX)
     }
 
     /// If the key is a register, returns the ballots of its current state.
@@ -251,7 +253,7 @@ impl<V: Value> SiblingsOf<V> {
     /// Returns whether a merge would replace this register state with `other`. The state with the higher ballot wins.
     /// An empty set wins if its clock covers the other set's version: the version was deleted and its tombstone has
     /// since been removed.
-    fn yields_to<W: Value>(&self, other: &SiblingsOf<W>) -> bool {
+    pub fn yields_to<W: Value>(&self, other: &SiblingsOf<W>) -> bool {
         match (self.ballot(), other.ballot()) {
             (Some(_), None) => {
                 other.versions.is_empty() && self.versions.iter().all(|own| other.clock.covers(own.dot))

@@ -36,26 +36,36 @@ impl Ring {
 
     /// Returns the members that `me` watches, sorted by ID. They are its nearest neighbours in both directions on the
     /// ring. Neighbours that are `down` do not count towards [`WATCHED`], so a node watches another member in place of
-    /// each failed neighbour.
-    pub fn neighbours(&self, me: NodeId, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+    /// each failed neighbour. Nearby members that are `suspected` do not count either. Otherwise, the survivors of a
+    /// large failure might not watch any member in common, and no member could be declared down.
+    pub fn neighbours(
+        &self,
+        me: NodeId,
+        down: impl Fn(NodeId) -> bool,
+        suspected: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
         let here = place(me);
         let after = self.0.range(here..).chain(self.0.range(..here));
         let before = self.0.range(..here).rev().chain(self.0.range(here..).rev());
-        let mut near = nearest(after.map(|entry| entry.1).filter(|&node| node != me), &down);
-        near.extend(nearest(before.map(|entry| entry.1).filter(|&node| node != me), &down));
+        let mut near = nearest(after.map(|entry| entry.1).filter(|&node| node != me), &down, &suspected);
+        near.extend(nearest(before.map(|entry| entry.1).filter(|&node| node != me), &down, &suspected));
         near.sort_unstable();
         near.dedup();
         near
     }
 }
 
-fn nearest(walk: impl Iterator<Item = NodeId>, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+fn nearest(
+    walk: impl Iterator<Item = NodeId>,
+    down: impl Fn(NodeId) -> bool,
+    suspected: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
     let mut near = Vec::with_capacity(WATCHED);
     let mut up = 0;
     for (distance, node) in walk.enumerate() {
         let is_up = !down(node);
         near.extend((is_up || distance < DOWN_DISTANCE_MAX).then_some(node));
-        up += usize::from(is_up);
+        up += usize::from(is_up && !(distance < DOWN_DISTANCE_MAX && suspected(node)));
         if up == WATCHED / 2 {
             break;
         }
@@ -78,7 +88,7 @@ mod tests {
     fn the_few_members_that_are_up_always_watch_each_other() {
         let ring = ring(2_000);
         for me in 1..=3 {
-            let watched = ring.neighbours(NodeId(me), |node| node.0 > 3);
+            let watched = ring.neighbours(NodeId(me), |node| node.0 > 3, |_| false);
             assert!((1..=3).all(|node| node == me || watched.contains(&NodeId(node))), "{me}");
         }
     }
@@ -86,7 +96,7 @@ mod tests {
     #[test]
     fn in_a_small_cluster_all_members_watch_each_other() {
         for count in 1..=WATCHED as u64 + 1 {
-            let near = ring(count).neighbours(NodeId(1), |_| false);
+            let near = ring(count).neighbours(NodeId(1), |_| false, |_| false);
             assert_eq!(near, (2..=count).map(NodeId).collect::<Vec<_>>());
         }
     }
@@ -95,18 +105,24 @@ mod tests {
     fn watching_is_mutual_and_bounded() {
         let ring = ring(1000);
         for node in (1..=1000).map(NodeId) {
-            let near = ring.neighbours(node, |_| false);
+            let near = ring.neighbours(node, |_| false, |_| false);
             assert_eq!(near.len(), WATCHED);
-            assert!(near.iter().all(|&other| ring.neighbours(other, |_| false).contains(&node)));
+            assert!(near.iter().all(|&other| ring.neighbours(other, |_| false, |_| false).contains(&node)));
         }
     }
 
     #[test]
     fn a_node_whose_neighbours_are_down_finds_new_ones() {
         let ring = ring(100);
-        let first = ring.neighbours(NodeId(1), |_| false);
-        let then = ring.neighbours(NodeId(1), |node| first.contains(&node));
+        let first = ring.neighbours(NodeId(1), |_| false, |_| false);
+        let then = ring.neighbours(NodeId(1), |node| first.contains(&node), |_| false);
         assert_eq!(then.len(), 2 * WATCHED);
         assert!(first.iter().all(|node| then.contains(node)));
+    }
+
+    #[test]
+    fn a_node_that_suspects_everyone_watches_more_members_but_not_all() {
+        let watched = ring(1000).neighbours(NodeId(1), |_| false, |_| true);
+        assert_eq!(watched.len(), 2 * DOWN_DISTANCE_MAX + WATCHED);
     }
 }

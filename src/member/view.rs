@@ -373,7 +373,8 @@ impl ClusterView {
     }
 
     fn choose_watched(&mut self, now: Instant) {
-        let watched = self.ring.neighbours(self.me.card.node, |node| self.is_down(node));
+        let watched =
+            self.ring.neighbours(self.me.card.node, |node| self.is_down(node), |node| !self.usable(node));
         for &node in watched.iter().filter(|node| self.watched.binary_search(node).is_err()) {
             if let Some(member) = self.members.get_mut(node) {
                 member.advanced = now;

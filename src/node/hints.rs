@@ -134,7 +134,19 @@ impl Hints {
         }
     }
 
-    /// Returns a page of keys for which this node keeps hints.
+    /// Merges this node's hints for a key into its own data before a read. A stand-in can become a replica of the key
+    /// while the hints' targets are still down, and readers do not ask a replica for its hints.
+    pub fn absorb(&self, key: &Bytes, replica: &mut Replica, ctx: &mut Context) {
+        if self.index.len() > 0
+            && ctx.is_replica(key)
+            && let Some(kept) = self.kept_of(key, replica, ctx)
+            && let Err(error) = replica.merge(key, &kept, ctx)
+        {
+            note_error(error, ctx);
+        }
+    }
+
+    /// Returns a page of keys for which this node keeps hints. The entries also reflect this node's own data.
     pub fn list(&self, range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> KeyPage {
         let mut page = KeyPage { entries: Vec::new(), next: None };
         let mut bytes = 0;
@@ -143,7 +155,10 @@ impl Hints {
                 page.next = Some(place.clone());
                 break;
             }
-            let siblings = self.kept_of(&place.1, replica, ctx).unwrap_or_default();
+            let mut siblings = self.kept_of(&place.1, replica, ctx).unwrap_or_default();
+            if ctx.is_replica(&place.1) {
+                siblings.join(&replica.store.load(&place.1, ctx.disk).unwrap_or_default());
+            }
             bytes += place.1.len() + siblings.value_bytes();
             page.entries.push(KeyEntry::new(&place.1, &siblings, ctx.now.wall));
         }

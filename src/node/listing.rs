@@ -41,7 +41,7 @@ pub struct KeyPage {
 pub struct KeyEntry {
     pub key: Bytes,
     /// The stamp of the latest write known to the node. If nodes disagree about the key, the entry with the latest
-    /// stamp wins.
+    /// stamp is the best guess.
     pub stamp: WallTime,
     /// What the key holds, or `None` if it has been deleted or has expired.
     pub holds: Option<Holds>,
@@ -51,6 +51,9 @@ pub struct KeyEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Listed {
     pub keys: Vec<(Bytes, Holds)>,
+    /// The keys about which the nodes disagree. Stamps do not always show which write replaced which, so `keys` is only
+    /// a guess for these keys, and the caller should read them.
+    pub disputed: Vec<Bytes>,
     /// The position where the next page starts; `None` if this is the last page.
     pub next: Option<Place>,
 }
@@ -74,18 +77,14 @@ impl KeyEntry {
 
 impl KeyPage {
     /// Combines two pages for the same range. The result ends where the shorter page does and has at most `max`
-    /// entries.
+    /// entries. If both pages list a key, the entry in `other` wins.
     pub fn merge(self, other: KeyPage, max: usize) -> KeyPage {
         if other.entries.is_empty() {
             return self;
         }
-        let mut last: BTreeMap<Place, KeyEntry> = BTreeMap::new();
-        for entry in self.entries.into_iter().chain(other.entries) {
-            let known = last.entry((slot_of(&entry.key), entry.key.clone())).or_insert_with(|| entry.clone());
-            if (entry.stamp, entry.holds) > (known.stamp, known.holds) {
-                *known = entry;
-            }
-        }
+        let all = self.entries.into_iter().chain(other.entries);
+        let last: BTreeMap<Place, KeyEntry> =
+            all.map(|entry| ((slot_of(&entry.key), entry.key.clone()), entry)).collect();
         let cut = last.keys().nth(max).cloned();
         let next = self.next.into_iter().chain(other.next).chain(cut).min();
         let is_listed = |place: &Place| next.as_ref().is_none_or(|next| place < next);

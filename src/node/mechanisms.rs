@@ -94,7 +94,10 @@ impl Mechanisms {
             Message::Fetch { op, key, .. } if !ctx.is_replica(&key) => {
                 hints.on_fetch(from, op, &key, replica, ctx);
             }
-            Message::Fetch { op, key, digest } => replica.on_fetch(from, op, &key, digest, ctx),
+            Message::Fetch { op, key, digest } => {
+                hints.absorb(&key, replica, ctx);
+                replica.on_fetch(from, op, &key, digest, ctx);
+            }
             Message::Fetched { op, held } => coordinator.on_fetched(op, from, held, replica, ctx),
             Message::Register { op, key, ask } => votes::on_ask(from, op, &key, &ask, replica, ctx),
             Message::Registered { op, answer } => {
@@ -172,6 +175,9 @@ impl Mechanisms {
     /// Coordinates a client's request.
     pub fn begin(&mut self, asker: Asker, request: Request, ctx: &mut Context) {
         ctx.meter.slots.note(&request.key);
+        if !request.command.is_write() {
+            self.hints.absorb(&request.key, &mut self.replica, ctx);
+        }
         let zone = ctx.zone().clone();
         self.coordinator.begin(asker, Way::default(), &zone, request, &mut self.replica, ctx);
     }
@@ -307,9 +313,32 @@ mod tests {
     use super::*;
     use crate::base::id::{Generation, Slot};
     use crate::node::repair::tombstones::Sweep;
-    use crate::node::testing::Bench;
+    use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
+
+    fn mechanisms(bench: &mut Bench) -> Mechanisms {
+        Mechanisms {
+            hints: Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store"),
+            replica: bench.replica.clone(),
+            coordinator: Coordinator::default(),
+            repair: Repair::new(false, alloc::vec![], Sweep::new(1, bench.now.mono)),
+            expiry: ExpiredKeys::default(),
+            duplicates: DuplicateCheck::default(),
+        }
+    }
+
+    #[test]
+    fn a_replica_that_was_a_stand_in_includes_its_hints_in_a_read() {
+        let mut bench = Bench::new(3);
+        let (mut at, key, layout) = (mechanisms(&mut bench), Bytes::from("key"), bench.placement.id());
+        let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
+        bench.act(|_, ctx| {
+            at.hints.on_hint((NodeId(2), OpId(8)), NodeId(3), &key, &written("value"), &mut at.replica, ctx);
+            at.on_message(sender, Message::Fetch { op: OpId(9), key: key.clone(), digest: false }, ctx);
+            assert_eq!(at.replica.store.load(&key, ctx.disk).ok(), Some(written("value")));
+        });
+    }
 
     /// If a reader with an outdated layout received a reply, it might count former replicas towards its quorum.
     #[test]
@@ -326,14 +355,7 @@ mod tests {
             keys.into_iter().find(|key| has_moved(slot_of(key)) == is_moved).expect("one of 1000")
         };
         let (moved, kept) = (key_in(true), key_in(false));
-        let mut at = Mechanisms {
-            hints: Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store"),
-            replica: bench.replica.clone(),
-            coordinator: Coordinator::default(),
-            repair: Repair::new(false, alloc::vec![], Sweep::new(1, bench.now.mono)),
-            expiry: ExpiredKeys::default(),
-            duplicates: DuplicateCheck::default(),
-        };
+        let mut at = mechanisms(&mut bench);
         let mut reply = |key: &Bytes, layout| {
             let fetch = Message::Fetch { op: OpId(9), key: key.clone(), digest: false };
             let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };

@@ -77,6 +77,8 @@ n=3 r=2 | seat x b=, fail b=wait, answer x=wait, answer a=wait, answer c=met | c
 n=3 r=2 | seat x b=, fail b=wait, fail c=wait, answer x=wait, answer a=met | complete
 n=3 r=2 | seat x b=, fail b=wait, late c=wait, answer x=wait, answer a=met | waiting
 n=3 r=2 | seat x a=, seat y b=, fail a=wait, fail b=wait, fail c=wait, answer x=wait, answer y=met | complete
+n=3 r=2 | promote c=, seat x b=, fail b=, fail a=, answer x=wait, seat y a=, answer y=wait, late c=met | waiting
+n=3 r=2 | keep x b=, seat x b=, seat y c=, fail b=, fail c=, answer a=, answer y=wait, answer x=met | complete
 n=3 r=2 pr=1 | seat x a=, seat y b=, fail a=wait, fail b=wait, fail c=impossible | waiting
 ";
 
@@ -189,6 +191,7 @@ fn read_decisions_match_the_table() {
                 "answer" => tally.answered(node(words[1])),
                 "fail" => tally.failed(node(words[1])),
                 "late" => tally.late(node(words[1])),
+                "promote" => tally.promote(node(words[1])),
                 "keep" => tally.ask_keeper(node(words[1]), None, |one| one == node(words[2])),
                 "seat" => tally.ask_keeper(node(words[1]), Some(node(words[2])), |_| false),
                 other => panic!("unknown event: {other}"),

@@ -25,6 +25,8 @@ pub struct ReadTally {
     late: Mask,
     /// Replicas that have not responded to any request recently.
     silent: Mask,
+    /// New replicas that keep hints, perhaps because they were stand-ins for this key.
+    promoted: Mask,
     keepers: Vec<Keeper>,
 }
 
@@ -51,7 +53,16 @@ impl ReadTally {
     /// Starts a tally for a read that is sent to all `replicas` and succeeds once every demand is met.
     pub fn new(replicas: Replicas, demands: Demands) -> ReadTally {
         assert!(demands.iter().any(|demand| demand.need.count() > 0), "a read needs at least one response");
-        ReadTally { replicas, demands, answered: 0, failed: 0, late: 0, silent: 0, keepers: Vec::new() }
+        ReadTally {
+            replicas,
+            demands,
+            answered: 0,
+            failed: 0,
+            late: 0,
+            silent: 0,
+            promoted: 0,
+            keepers: Vec::new(),
+        }
     }
 
     pub fn replicas(&self) -> &Replicas {
@@ -68,6 +79,11 @@ impl ReadTally {
             Some(keeper) => keeper.seat |= if keeper.seat == 0 { seat } else { 0 },
             None => self.keepers.push(Keeper { node, seat, hints_for, state: KeeperState::Asked }),
         }
+    }
+
+    /// Records that `replica` is new and keeps hints. Stand-ins do not count until it responds, fails or is late.
+    pub fn promote(&mut self, replica: NodeId) {
+        self.promoted |= self.replicas.bit(replica);
     }
 
     /// Returns whether `node` is one of the replicas.
@@ -165,12 +181,14 @@ impl ReadTally {
         self.lacking(|node| self.answered & self.replicas.bit(node) != 0)
     }
 
-    /// Returns the first unmet demand, counting only the replicas for which `holds` returns true. Stand-ins count as
-    /// usual.
+    /// Returns the first unmet demand, counting only the replicas for which `holds` returns true. Stand-ins count only
+    /// once every node that is known to keep hints has responded or failed.
     pub fn lacking(&self, holds: impl Fn(NodeId) -> bool) -> Option<Shortfall> {
         let waiting = self.keepers.iter().filter(|keeper| keeper.state == KeeperState::Asked);
         let waiting = waiting.fold(0, |mask, keeper| mask | keeper.hints_for);
-        self.short(self.replicas.mask(holds) & !waiting, &[KeeperState::Answered])
+        let has_all_hints = waiting == 0 && self.promoted & self.pending() & !self.late == 0;
+        let stand_ins: &[_] = if has_all_hints { &[KeeperState::Answered] } else { &[] };
+        self.short(self.replicas.mask(holds) & !waiting, stand_ins)
     }
 
     /// Returns whether the demands can no longer be met.

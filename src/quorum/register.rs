@@ -57,7 +57,8 @@ impl RegisterAsk {
 pub enum RegisterAnswer {
     Holds {
         state: Arc<Siblings>,
-        /// Whether the replica voted for the state, as opposed to receiving a copy.
+        /// Whether the replica voted for the state, as opposed to receiving a copy. If the state is empty: whether
+        /// the replica knows that every version below the state's floor has been deleted.
         is_vote: bool,
     },
     Accepted,
@@ -122,13 +123,15 @@ pub struct Poll {
     refused: Mask,
     /// The highest ballot reported in any rejection.
     outbid: RegisterBallot,
+    /// The series below which a replica knows that every version has been deleted.
+    swept: u32,
 }
 
 impl Poll {
     /// Creates an empty poll. `need` is the condition for a majority of the `replicas`.
     pub fn new(replicas: Replicas, need: Need) -> Poll {
         let (held, outbid) = (PerReplica::new(), RegisterBallot::default());
-        Poll { replicas, need, held, accepted: 0, refused: 0, outbid }
+        Poll { replicas, need, held, accepted: 0, refused: 0, outbid, swept: 0 }
     }
 
     /// Records a replica's reply.
@@ -138,7 +141,14 @@ impl Poll {
             return;
         }
         match answer {
-            RegisterAnswer::Holds { state, is_vote } => self.held.push((node, state, is_vote)),
+            RegisterAnswer::Holds { state, is_vote } => {
+                if state.is_empty() && is_vote {
+                    self.swept = self.swept.max(state.clock().floor());
+                }
+                let is_vote = is_vote || state.is_empty();
+                self.held.push((node, state, is_vote));
+                self.discard_swept();
+            }
             RegisterAnswer::Accepted => self.accepted |= bit,
             RegisterAnswer::Refused(ballot) => {
                 self.refused |= bit;
@@ -146,6 +156,17 @@ impl Poll {
             }
             // The request will be resent to the replica.
             RegisterAnswer::Unable => {}
+        }
+    }
+
+    /// Treats values that another replica knows to be deleted as missing. A restored or repaired disk can bring such a
+    /// value back, and its ballot would beat the missing state, which has none.
+    fn discard_swept(&mut self) {
+        let missing = Siblings::missing(self.swept);
+        for (_, state, is_vote) in &mut self.held {
+            if state.ballot().is_some() && !state.is_deleted() && state.yields_to(&missing) {
+                (*state, *is_vote) = (Arc::new(missing.clone()), true);
+            }
         }
     }
 

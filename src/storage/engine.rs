@@ -12,6 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::checksum::mix;
 use crate::base::invariant::{Broken, holds};
 use crate::base::time::Duration;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
@@ -186,6 +187,10 @@ impl Engine {
         assert!(config.level0_tables > 0 && config.table_bytes > 0, "the configuration must be valid");
         let Opened { levels, wal, manifest, next_file, damaged, recovery } = recovery::open(&config, disk)?;
         let reserve = Reserve::open(config.reserve_bytes, disk)?;
+        // Each run starts scrubbing at another table, because a node may restart before a rotation is complete.
+        let skipped = mix(next_file, 0).checked_rem(levels.tables().count() as u64);
+        let scrubbed =
+            skipped.and_then(|at| levels.tables().nth(at as usize)).map_or(0, |table| table.number);
         let engine = Engine {
             status: EngineStatus::Open,
             active: Arc::new(Memtable::new(config.memtable_bytes)),
@@ -204,8 +209,8 @@ impl Engine {
             compaction: None,
             scrub: None,
             unscrubbed: Vec::new(),
-            scrubbed: 0,
-            scrubs_until: 0,
+            scrubbed,
+            scrubs_until: next_file,
             log_age: 0,
             unfiltered: None,
             damaged,

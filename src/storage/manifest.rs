@@ -14,6 +14,7 @@
 //! after being synced. In the latter case, the files that the edit made obsolete may already have been removed.
 //! Recovery then detects that these files are missing.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::codec::{self, Decode, Encode};
@@ -22,6 +23,7 @@ use crate::storage::error::OpenError;
 use crate::storage::frame::{self, Appender, Frame, FrameKind, FrameRead, Head, Reader};
 use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::NUMBER_MAX;
+use crate::storage::table::TableMeta;
 
 pub const CURRENT: FileName = FileName::new(FileKind::Current, 0);
 
@@ -204,7 +206,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
         Err(DiskError::NotFound) => return Err(corrupt(0, "the file is missing")),
         reader => reader?,
     };
-    let mut contents = Contents::default();
+    let (mut contents, mut live) = (Contents::default(), BTreeMap::new());
     let (mut offset, mut edits, mut damaged) = (0, 0, Vec::new());
     loop {
         match reader.look(offset)? {
@@ -221,7 +223,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                 {
                     return Err(corrupt(offset, "an edit contains out-of-range numbers"));
                 }
-                contents.levels = contents.levels.apply(&edit).map_err(|what| corrupt(offset, what))?;
+                fold(&mut live, &edit).map_err(|what| corrupt(offset, what))?;
                 damaged.extend_from_slice(&edit.damaged);
                 contents.removed.extend_from_slice(&edit.removed);
                 contents.rest = ManifestEdit { added: Vec::new(), removed: Vec::new(), ..edit };
@@ -242,10 +244,24 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
     if edits < current.edits {
         return Err(corrupt(offset, "an edit in the snapshot is damaged or missing"));
     }
+    damaged.retain(|(number, _)| live.contains_key(number));
+    let all = ManifestEdit { added: live.into_values().collect(), ..ManifestEdit::default() };
+    contents.levels = Levels::default().apply(&all).map_err(|what| corrupt(offset, what))?;
     if contents.levels.tables().any(|table| table.number >= contents.rest.next_file) {
         return Err(corrupt(offset, "a table has a file number that was never allocated"));
     }
-    damaged.retain(|(number, _)| contents.levels.tables().any(|table| table.number == *number));
     contents.rest.damaged = damaged;
     Ok(contents)
+}
+
+/// Applies `edit` to the `live` tables, which are keyed by file number. Unlike [`Levels::apply`], this function does
+/// not visit every table, which would take minutes for the edits of a large store.
+fn fold(live: &mut BTreeMap<u64, (u8, TableMeta)>, edit: &ManifestEdit) -> Result<(), &'static str> {
+    for number in &edit.removed {
+        live.remove(number).ok_or("an edit removes a table that does not exist")?;
+    }
+    match edit.added.iter().all(|added| live.insert(added.1.number, added.clone()).is_none()) {
+        true => Ok(()),
+        false => Err("a table is added twice"),
+    }
 }

@@ -450,6 +450,20 @@ fn the_scrubs_of_a_busy_store_return_to_its_old_tables() {
 }
 
 #[test]
+fn a_store_that_restarts_often_does_not_always_scrub_the_same_table() {
+    let (mut store, _) = filled();
+    let all = tables(&mut store);
+    let newest = *all.iter().max_by_key(|file| file.number).expect("a table");
+    assert!(all.len() > 2 && store.disk.flip_bit(newest, 80));
+    for _ in 0..20 * all.len() {
+        store = Store::must_open(kvsim::storage::Config { level0_tables: 100, ..small() }, store.disk);
+        store.engine.scrub();
+        store.pump().expect("a scrub never poisons the engine");
+    }
+    assert!(store.engine.is_damaged());
+}
+
+#[test]
 fn a_quiet_store_does_not_keep_its_log_for_ever() {
     let mut store = Store::must_open(small(), SimDisk::new());
     store.put("key", Some("value"));

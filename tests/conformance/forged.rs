@@ -33,6 +33,7 @@ fn a_compaction_treats_misplaced_keys_as_damage() {
         let mut store = Store::must_open(small(), disk);
         store.pump().expect("the disk works");
         assert_eq!(store.engine.is_damaged(), !is_valid, "{key} in part {part}");
+        assert_eq!(store.engine.look_again(&mut store.disk), 0, "a valid checksum does not undo the damage");
     }
 }
 

@@ -30,7 +30,7 @@ fn list(table: &mut Table, node: u64, max: u16) -> (Vec<(String, Holds)>, usize)
     let (mut keys, mut pages, mut from) = (Vec::new(), 0, (Slot(0), Bytes::default()));
     loop {
         let Outcome::Listed(listed) = page(table, node, from, max) else { panic!("expected a page") };
-        let Listed { keys: found, next } = *listed;
+        let Listed { keys: found, next, .. } = *listed;
         pages += 1;
         let text = |key: Bytes| String::from_utf8(key.to_vec()).expect("valid UTF-8");
         keys.extend(found.into_iter().map(|(key, holds)| (text(key), holds)));
@@ -150,4 +150,29 @@ fn a_listing_resends_lost_requests() {
     table.heal();
     table.advance(Duration::from_millis(300));
     assert!(matches!(table.replies.get(&7), Some(Outcome::Listed(_))));
+}
+
+/// A delete with a context takes over the stamp of the value, so the stamps do not show which of the two came last.
+#[test]
+fn a_stale_hint_does_not_list_a_deleted_key_and_a_stale_replica_makes_it_disputed() {
+    let mut table = Table::new(3);
+    let delete = |table: &mut Table| {
+        let command = Command::Delete { context: Some(table.get(2, "key").1) };
+        let delete = Request { key: "key".into(), command, options: Options::default(), id: None };
+        table.request(2, delete).expect("deleted");
+    };
+    table.put(1, "key", "v").expect("written");
+    table.partition(&[3]);
+    delete(&mut table);
+    table.heal();
+    let Outcome::Listed(listed) = page(&mut table, 3, (Slot(0), Bytes::default()), 10) else {
+        panic!("no page")
+    };
+    assert_eq!(listed.disputed, [Bytes::from("key")]);
+
+    table.partition(&[3]);
+    table.advance(Duration::from_secs(8));
+    table.put(1, "key", "hinted").expect("written");
+    delete(&mut table);
+    assert_eq!(list(&mut table, 2, 10).0, []);
 }

@@ -360,3 +360,16 @@ fn a_coordinator_that_is_known_to_be_alone_does_not_wait_before_a_removal() {
     let tag = table.ask(replicas[2], edit("k", None, Update::TakeOut("a".into())));
     assert_eq!((table.count(Fact::CaughtUp), table.replies.contains_key(&tag)), (0, true));
 }
+
+#[test]
+fn a_concurrent_edit_does_not_stop_a_delete_from_removing_older_members() {
+    let mut table = Table::new(3);
+    table.request(1, add("other", "member")).expect("written");
+    table.partition(&[1]);
+    table.request(2, add("set", "old")).expect("written");
+    table.heal();
+    table.ask(1, delete("set", None));
+    table.ask(1, add("set", "new"));
+    table.deliver();
+    assert_eq!(leaf(&mut table, 2, "set"), set(&["new"]));
+}

@@ -63,7 +63,9 @@ fn a_retried_write_is_applied_once_and_only_a_per_request_option_weakens_a_read(
         assert!(is_error(&call(client, line), "REJECTED a strong key holds a single string"), "{line}");
     }
     let Value::Integer(revision) = call(client, "KV.CAS strong:gone 0 value") else { panic!("no revision") };
-    assert_eq!(call(client, &format!("KV.CAD strong:gone {}", revision - 1)), Value::Null);
+    for other in [revision - 1, revision + 1] {
+        assert_eq!(call(client, &format!("KV.CAD strong:gone {other}")), Value::Null);
+    }
     assert!(
         matches!(call(client, &format!("KV.CAD strong:gone {revision}")), Value::Integer(next) if next > revision)
     );
@@ -75,4 +77,20 @@ fn a_retried_write_is_applied_once_and_only_a_per_request_option_weakens_a_read(
         assert!(is_error(&call(client, line), "REJECTED "), "{line}");
     }
     assert!(matches!(call(client, "KV.WITH R one DO GET strong:key"), Value::Text(_)));
+}
+
+#[test]
+fn a_transaction_stays_isolated_or_is_refused() {
+    let scratch = Scratch::new();
+    let nodes = three(&scratch);
+    let (mut client, mut rival) = (nodes[0].connect(), nodes[1].connect());
+    let transact = |client: &mut Client, line: &str| {
+        ["MULTI", line, "EXEC"].map(|line| call(client, line)).into_iter().next_back().expect("a reply")
+    };
+    client.insist(&["SET", "strong:k", "1"]);
+    call(&mut client, "WATCH strong:k");
+    assert!(!transact(&mut rival, "SET strong:k 1").is_error());
+    assert_eq!(transact(&mut client, "SET strong:k 2"), Value::Array(Vec::new()));
+    assert!(is_error(&transact(&mut client, "KV.WITH W all DO INCR strong:k"), "UNSUPPORTED "));
+    assert_eq!(call(&mut client, "GET strong:k"), Value::from("1"));
 }

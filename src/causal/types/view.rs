@@ -28,6 +28,11 @@ pub enum View {
 }
 
 impl Leaf {
+    /// Returns the number of members if the leaf is a set, and zero otherwise.
+    pub fn members(&self) -> usize {
+        if let Leaf::Set(members) = self { members.len() } else { 0 }
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Leaf::Counter(_) => size_of::<i64>(),
@@ -43,6 +48,14 @@ impl View {
         match self {
             View::Leaf(leaf) => leaf.bytes(),
             View::Map(fields) => fields.iter().map(|(name, leaf)| name.len() + leaf.bytes()).sum(),
+        }
+    }
+
+    /// Returns the total number of fields and members.
+    pub fn elements(&self) -> usize {
+        match self {
+            View::Leaf(leaf) => leaf.members(),
+            View::Map(fields) => fields.iter().map(|(_, leaf)| 1 + leaf.members()).sum(),
         }
     }
 

@@ -42,6 +42,8 @@ struct OpenListing {
     range: ListRange,
     /// The nodes that have not replied yet.
     waits_for: BTreeSet<NodeId>,
+    /// The nodes that are known to keep hints.
+    keepers: Vec<NodeId>,
     pages: BTreeMap<NodeId, KeyPage>,
     started: Instant,
     deadline: Instant,
@@ -63,14 +65,15 @@ impl Listings {
             return Err(Rejection::Overloaded);
         }
         let (to, mut nodes) = reach(placement, from.0, ctx)?;
-        nodes.extend(keepers(placement, from.0, to, ctx));
+        let keepers = keepers(placement, from.0, to, ctx);
+        nodes.extend(&keepers);
         let range = ListRange { from, to, max: max.clamp(1, PAGE_MAX) };
         debug_assert!(range.is_valid(), "the range must be valid, or replicas will reject it");
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
         let (pages, started) = (BTreeMap::new(), ctx.now.mono);
-        let listing = OpenListing { tag, range, waits_for: nodes, pages, started, deadline, late };
+        let listing = OpenListing { tag, range, waits_for: nodes, keepers, pages, started, deadline, late };
         listing.send(op, ctx);
         self.open.insert(op, listing);
         Ok(())
@@ -90,14 +93,18 @@ impl Listings {
         }
     }
 
-    /// If a majority of each slot's replicas have replied, completes the listing without waiting for late nodes.
-    /// Otherwise, resends the request to the late nodes, in case a frame was lost.
+    /// If a majority of each slot's replicas have replied, completes the listing without waiting for late nodes,
+    /// although a node that keeps hints gets a quarter of the timeout. Otherwise, resends the request to the late
+    /// nodes, in case a frame was lost.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(listing) = self.open.get_mut(&op) else { return };
-        if listing.check(ctx).is_ok() {
+        let waited = ctx.now.mono.since(listing.started);
+        let is_awaited = |node: &NodeId| listing.waits_for.contains(node) && ctx.responds(*node);
+        let awaits_hints =
+            waited < ctx.config.consistency.timeout.divided(4) && listing.keepers.iter().any(is_awaited);
+        if !awaits_hints && listing.check(ctx).is_ok() {
             return self.end(op, ctx);
         }
-        let waited = ctx.now.mono.since(listing.started);
         if waited >= REPEAT_AFTER {
             listing.send(op, ctx);
         }
@@ -163,16 +170,21 @@ impl OpenListing {
     fn merged(self) -> Listed {
         let end = (self.range.to, Bytes::default());
         let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
-        let mut last: BTreeMap<Place, _> = BTreeMap::new();
+        let (mut last, mut disputed) = (BTreeMap::<Place, _>::new(), BTreeSet::new());
         for entry in self.pages.into_values().flat_map(|page| page.entries) {
             let (place, news) = ((slot_of(&entry.key), entry.key), (entry.stamp, entry.holds));
             if place < reached {
-                let known = last.entry(place).or_insert(news);
+                let known = last.entry(place.clone()).or_insert(news);
+                disputed.extend((known.1 != news.1).then_some(place.1));
                 *known = (*known).max(news);
             }
         }
         let live = last.into_iter().filter_map(|((_, key), (_, holds))| Some((key, holds?)));
-        Listed { keys: live.collect(), next: Some(reached).filter(|(slot, _)| slot.0 < SLOTS) }
+        Listed {
+            keys: live.collect(),
+            disputed: disputed.into_iter().collect(),
+            next: Some(reached).filter(|(slot, _)| slot.0 < SLOTS),
+        }
     }
 }
 

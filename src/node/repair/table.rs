@@ -10,7 +10,8 @@
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
 //!   and these may be the only copies. Replicas therefore also send the older versions that they can read, and the new
-//!   table includes them. The older versions are harmless because they are merged with the newer ones.
+//!   table includes them. The older versions are harmless because they are merged with the newer ones, or with the
+//!   floor if the key has been swept.
 //! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
 //!   that no other replica has received. Such a write may have been acknowledged if its other copy is in a hint.
 //!   Querying the replicas would not reveal the write, so the node switches to new actors.

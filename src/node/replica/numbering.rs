@@ -166,10 +166,12 @@ impl Numbering {
         let progress = |node| ctx.view.standing(node).sweep;
         let is_known = |node| node == ctx.me() || self.heard_from.contains(&node) && progress(node).known > 0;
         let known = members.iter().filter(|member| is_known(member.node)).count();
-        let heard = self.heard_from.iter().map(|&node| progress(node));
+        // Sweeps go on without a spare that is cut off, so its certainty proves nothing.
+        let is_certain = |node| self.heard_from.contains(&node) && progress(node).numbered > 0;
         let is_first = ctx.identity.generation.count == 1 && ctx.identity.is_known_to(placement.layout());
-        let is_enough = is_first || heard.clone().any(|it| it.numbered > 0) || 2 * known > members.len();
-        self.is_current = is_enough && heard.into_iter().all(|it| it.series() <= self.series());
+        let is_enough = is_first || members.iter().any(|it| is_certain(it.node)) || 2 * known > members.len();
+        self.is_current =
+            is_enough && self.heard_from.iter().all(|&node| progress(node).series() <= self.series());
     }
 
     /// Records a peer's progress. A sweep does not wait for a spare that is down, so it may have passed this node's

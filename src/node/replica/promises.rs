@@ -66,13 +66,33 @@ pub fn note_copy(
     store: &mut Store,
     disk: &mut dyn Disk,
 ) -> Result<(), StoreError> {
-    let Some(copied) = news.ballot() else { return Ok(()) };
+    let Some(copied) = news.ballot() else { return note_removal(key, news, store, disk) };
     let held = store.load(key, disk)?;
-    if held.ballot() >= Some(copied) {
+    // If the merge leaves the key empty, no sweep would ever remove the record.
+    if held.ballot() >= Some(copied) || !held.yields_to(news) {
         return Ok(());
     }
     let promise = load(key, &held, store, disk)?;
     save(key, &Promise { copied, ..promise }, store, disk)
+}
+
+/// Prepares for a merge with `news` from a replica that may have swept the key. A replica that accepts a state also
+/// promises the next ballot, and that promise must outlive the state.
+fn note_removal(
+    key: &Bytes,
+    news: &Siblings,
+    store: &mut Store,
+    disk: &mut dyn Disk,
+) -> Result<(), StoreError> {
+    if !news.versions().is_empty() || !news.parts().is_empty() {
+        return Ok(());
+    }
+    let Some(own) = store.look_at(key, disk, |held| held.ballot().filter(|_| held.yields_to(news)))? else {
+        return Ok(());
+    };
+    let promise = load(key, &store.load(key, disk)?, store, disk)?;
+    store.index_for_sweep(key, disk)?;
+    save(key, &Promise { least: promise.least.max(own.next()), ..promise }, store, disk)
 }
 
 /// Removes a key and, if the key `is_strong`, its promise. A proposal made before the removal must not resurrect the

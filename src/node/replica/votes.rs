@@ -96,11 +96,14 @@ fn vote(
     {
         store.save(key, Previous::of(&held), state, ctx.disk)?;
     }
-    if let RegisterAnswer::Holds { is_vote, .. } = answer
-        && held.is_empty()
-    {
-        let state = Arc::new(Siblings::missing(promises::swept_series(store, ctx.disk)?));
-        return Ok(RegisterAnswer::Holds { state, is_vote });
+    if answer == RegisterAnswer::Accepted {
+        // The next fence must lie above the promise that the state implies.
+        store.fence.promised = store.fence.promised.max(ask.ballot().unwrap_or_default().next());
+    }
+    if matches!(answer, RegisterAnswer::Holds { .. }) && held.is_empty() {
+        let series = promises::swept_series(store, ctx.disk)?;
+        let is_vote = series == store.floor_of(key);
+        return Ok(RegisterAnswer::Holds { state: Arc::new(Siblings::missing(series)), is_vote });
     }
     Ok(answer)
 }

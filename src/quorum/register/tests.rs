@@ -419,18 +419,20 @@ fn a_state_needs_a_majority_of_each_replica_set_during_a_layout_change() {
 /// Replicas remove a tombstone at different times, and one that has removed it refuses to accept it again.
 #[test]
 fn a_deletion_that_a_replica_has_swept_counts_as_agreed() {
-    let agreed = |value: Option<&str>, floor| {
+    let agreed = |value: Option<&str>, floor, is_sure| {
         let mut state = Siblings::default();
         let write = Write { actor: ACTOR, above: last_before(3), stamp: WallTime(0), id: None };
         state.put(write, None, value.map(Bytes::from));
         state.accept(Accepted::new(RegisterBallot { round: 7, ..RegisterBallot::default() }, None));
         let mut poll = Run::new(1).poll(0);
         for (node, state) in poll.waits_for().into_iter().zip([state, Siblings::missing(floor)]) {
-            poll.take(node, RegisterAnswer::Holds { state: Arc::new(state), is_vote: true });
+            let is_vote = is_sure || !state.is_empty();
+            poll.take(node, RegisterAnswer::Holds { state: Arc::new(state), is_vote });
         }
-        poll.agreed().map(|_| poll.acks())
+        poll.agreed().map(|state| (state.is_deleted(), poll.acks()))
     };
-    assert_eq!(agreed(None, 4), Some(2));
-    assert_eq!(agreed(None, 3), None, "the other replica may simply have missed the deletion");
-    assert_eq!(agreed(Some("value"), 4), None);
+    assert_eq!(agreed(None, 4, true), Some((true, 2)));
+    assert_eq!(agreed(None, 3, true), None, "the other replica may simply have missed the deletion");
+    assert_eq!(agreed(Some("value"), 4, true), Some((true, 2)), "the value comes from a stale disk");
+    assert_eq!(agreed(Some("value"), 4, false), None, "the other replica may still be fetching the slot");
 }

@@ -11,6 +11,8 @@ use tokio::sync::mpsc::unbounded_channel;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::causal::types::edit::Edit;
+use crate::causal::types::part::Holds;
+use crate::causal::types::view::Leaf;
 use crate::node::listing::Listed;
 use crate::node::request::{Command, Options, Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
@@ -20,6 +22,7 @@ use crate::real::redis::server::Server;
 use crate::real::redis::users::User;
 use crate::real::redis::{options, reply};
 use crate::repair::refetch::Place;
+use crate::ring::token::slot_of;
 
 /// The maximum number of attempts per write. A write is retried if its context covers data that the coordinator does
 /// not have.
@@ -164,11 +167,35 @@ impl Handle {
         match answer.and_then(Answer::outcome) {
             Some(Outcome::Listed(mut listed)) => {
                 listed.keys.retain(|(key, _)| self.user.may_use(key));
+                listed.disputed.retain(|key| self.user.may_use(key));
+                self.settle(&mut listed).await;
                 Ok(*listed)
             }
             Some(failure) => Err(reply::error(&failure)),
             None => Err(reply::error(&Outcome::Rejected(Rejection::Stopping))),
         }
+    }
+
+    /// Reads the keys about which the replicas disagree, and corrects the page. If a read fails, the guess stands.
+    async fn settle(&self, listed: &mut Listed) {
+        let disputed = core::mem::take(&mut listed.disputed);
+        if disputed.is_empty() {
+            return;
+        }
+        let get = |key: &Bytes| self.request(key, Command::Get { context: None });
+        let outcomes = self.ask(disputed.iter().map(get).collect()).await.unwrap_or_default();
+        for (key, outcome) in disputed.into_iter().zip(outcomes) {
+            let holds = match outcome {
+                Outcome::Found { values, is_deleted, .. } => {
+                    (!is_deleted && !values.is_empty()).then_some(Holds::Plain)
+                }
+                Outcome::Typed { view, .. } => Some(view.holds()),
+                _ => continue,
+            };
+            listed.keys.retain(|(other, _)| *other != key);
+            listed.keys.extend(holds.map(|holds| (key, holds)));
+        }
+        listed.keys.sort_by_cached_key(|(key, _)| (slot_of(key), key.clone()));
     }
 
     /// Reads a key.
@@ -236,7 +263,7 @@ fn read_bytes(outcome: &Outcome) -> usize {
         Outcome::Found { values, .. } => {
             OUTCOME + values.iter().map(|found| found.value.len()).sum::<usize>()
         }
-        Outcome::Typed { view, .. } => OUTCOME + view.bytes(),
+        Outcome::Typed { view, .. } => OUTCOME + view.bytes() + view.elements() * size_of::<(Bytes, Leaf)>(),
         _ => 0,
     }
 }

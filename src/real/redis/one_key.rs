@@ -23,13 +23,15 @@ pub struct OneKey {
     pub until: Option<WallTime>,
     /// The length beyond which the value cannot grow, in bytes.
     pub value_max: usize,
+    /// Whether a command has written the key. Even a write that changes nothing must fail other clients' `WATCH`.
+    pub is_written: bool,
 }
 
 impl OneKey {
     /// Creates a working copy from the result of a read.
     pub fn of(key: &Bytes, held: Held, value_max: usize) -> Result<OneKey, String> {
         let until = held.until;
-        Ok(OneKey { key: key.clone(), value: held.text()?, until, value_max })
+        Ok(OneKey { key: key.clone(), value: held.text()?, until, value_max, is_written: false })
     }
 
     /// Executes a command, given its name and arguments.
@@ -58,10 +60,13 @@ impl OneKey {
     /// Executes a command, given the arguments that follow the key.
     fn execute(&mut self, name: &str, args: &[&[u8]]) -> Result<Value, String> {
         let old = self.value.clone().unwrap_or_default();
+        let is_repeated = args.iter().all(|key| **key == *self.key);
         match (name, args) {
             ("GET" | "GETEX", []) => Ok(self.shown()),
-            ("MGET", []) => Ok(Value::Array([self.shown()].into())),
-            ("EXISTS" | "TOUCH", []) => Ok(Value::Integer(self.value.is_some().into())),
+            ("MGET", _) if is_repeated => Ok(Value::Array(std::vec![self.shown(); 1 + args.len()])),
+            ("EXISTS" | "TOUCH", _) if is_repeated => {
+                Ok(Value::Integer(self.value.as_ref().map_or(0, |_| 1 + args.len() as i64)))
+            }
             ("TYPE", []) => Ok(Value::Simple(if self.value.is_some() { "string" } else { "none" })),
             ("STRLEN", []) => Ok(Value::Integer(old.len() as i64)),
             ("GETRANGE" | "SUBSTR", [start, end]) => {
@@ -73,7 +78,7 @@ impl OneKey {
             ("SETEX", [time, value]) => self.set(value, &[b"EX", time]),
             ("PSETEX", [time, value]) => self.set(value, &[b"PX", time]),
             ("GETSET", [value]) => self.set(value, &[b"GET"]),
-            ("DEL" | "UNLINK", []) => Ok(Value::Integer(self.take().is_some().into())),
+            ("DEL" | "UNLINK", _) if is_repeated => Ok(Value::Integer(self.take().is_some().into())),
             ("GETDEL", []) => Ok(self.take().map_or(Value::Null, Value::Bulk)),
             ("APPEND", [more]) => self.patch(old.len(), more),
             ("SETRANGE", [offset, []]) => strings::offset(offset).map(|_| Value::Integer(old.len() as i64)),
@@ -83,7 +88,7 @@ impl OneKey {
             ("INCRBY", [by]) => self.count(integer(by)?),
             ("DECRBY", [by]) => self.count(integer(by)?.checked_neg().ok_or(OVERFLOW)?),
             ("INCRBYFLOAT", [by]) => {
-                self.value = Some(strings::sum(self.value.as_deref(), strings::increment(by)?)?);
+                self.write(strings::sum(self.value.as_deref(), strings::increment(by)?)?);
                 Ok(self.shown())
             }
             ("GETEX", options) => {
@@ -106,6 +111,10 @@ impl OneKey {
 
     fn shown(&self) -> Value {
         self.value.clone().map_or(Value::Null, Value::Bulk)
+    }
+
+    fn write(&mut self, value: Bytes) {
+        (self.value, self.is_written) = (Some(value), true);
     }
 
     fn take(&mut self) -> Option<Bytes> {
@@ -147,21 +156,23 @@ impl OneKey {
             Expiry::At(until) => Some(until),
             Expiry::Keep => self.until,
         };
-        self.value = Some(Bytes::new(value));
+        self.write(Bytes::new(value));
         Ok(if gets { old } else { Value::Simple("OK") })
     }
 
     fn count(&mut self, by: i64) -> Result<Value, String> {
         let old = self.value.as_ref().map_or(Ok(0), |value| integer(value))?;
         let sum = old.checked_add(by).ok_or(OVERFLOW)?;
-        self.value = Some(Bytes::from(sum.to_string().as_str()));
+        self.write(Bytes::from(sum.to_string().as_str()));
         Ok(Value::Integer(sum))
     }
 
     fn patch(&mut self, offset: usize, patch: &[u8]) -> Result<Value, String> {
         let next =
             strings::patched(self.value.as_deref().unwrap_or_default(), offset, patch, self.value_max)?;
-        Ok(Value::Integer(self.value.insert(next).len() as i64))
+        let length = next.len() as i64;
+        self.write(next);
+        Ok(Value::Integer(length))
     }
 
     fn expire(&mut self, unit: Unit, time: &[u8], options: &[&[u8]]) -> Result<Value, String> {
@@ -192,7 +203,7 @@ mod tests {
 
     #[test]
     fn the_commands_behave_like_their_redis_counterparts() {
-        let mut one = OneKey { key: "k".into(), value: None, until: None, value_max: 8 };
+        let mut one = OneKey { key: "k".into(), value: None, until: None, value_max: 8, is_written: false };
         let mut call = |line: &str| {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             one.call(&words)
@@ -212,6 +223,8 @@ mod tests {
         assert!(call("APPEND k 123456").is_err() && call("SET k v XX NX").is_err());
         assert_eq!((call("EXPIREAT k 4000000000 NX"), call("EXPIRE k 5 NX")), (number(1), number(0)));
         assert_eq!((call("MSET k 1"), call("EXPIRETIME k")), (Ok(Value::Simple("OK")), number(-1)));
+        assert_eq!(call("EXISTS k k"), number(2));
+        assert!(call("EXISTS k other").is_err());
         assert_eq!(call("INCRBYFLOAT k 0.5"), Ok(Value::bulk("1.5")));
         assert_eq!((call("GETEX k PXAT 1"), call("EXISTS k")), (Ok(Value::bulk("1.5")), number(0)));
         assert!(call("GET other").is_err() && call("SADD k m").is_err() && call("GET").is_err());

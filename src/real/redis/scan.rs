@@ -84,7 +84,7 @@ pub async fn next(
     let mut found: Vec<Entry> = Vec::new();
     let mut from: Place = (Slot(cursor.slot), Bytes::default());
     for page in 1.. {
-        let Listed { keys, next } = node.list(from, size).await?;
+        let Listed { keys, next, .. } = node.list(from, size).await?;
         found.extend(keys);
         let Some(place) = next else { return Ok((found, None)) };
         // If the pages cover only part of a slot, that slot is deferred to the next call.
@@ -110,7 +110,7 @@ pub async fn all(
     let mut found = Vec::new();
     let mut from = Some((Slot(0), Bytes::default()));
     while let Some(place) = from.filter(|_| found.len() <= max) {
-        let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
+        let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
         found.extend(keys.into_iter().filter(&is_wanted));
         from = next;
     }
@@ -130,7 +130,7 @@ async fn part_of_slot(
     let (mut kept, mut dropped) = (0, None::<u64>);
     let mut from: Option<Place> = Some((Slot(cursor.slot), Bytes::default()));
     while let Some(place) = from.filter(|(slot, _)| slot.0 == cursor.slot) {
-        let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
+        let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
         for entry in keys.into_iter().filter(|(key, _)| slot_of(key).0 == cursor.slot) {
             let hash = hash_of(&entry.0);
             if hash >= cursor.hash && dropped.is_none_or(|dropped| hash < dropped) {

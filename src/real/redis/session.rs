@@ -435,9 +435,12 @@ impl Session {
                 let transaction = self.transaction.take().expect("the transaction is open");
                 let watches = core::mem::take(&mut self.watches);
                 let lanes = Some(Turns::lanes(&touches)).filter(|lanes| lanes.len() <= LANES_HELD_MAX);
-                let has_turns = lanes.is_some();
+                let (has_turns, has_scripts) = (lanes.is_some(), transaction.has_scripts());
                 let steps = move |handle| transaction.run(watches, has_turns, handle);
-                return self.run_in(lanes.unwrap_or_default(), Task::new(None, touches, steps));
+                let has_begun = self.run_in(lanes.unwrap_or_default(), Task::new(None, touches, steps));
+                // A pipelined `EVALSHA` must find the scripts that the transaction caches.
+                self.waits_for_all |= has_scripts;
+                return has_begun;
             }
             (Step::Multi, None) => {
                 self.transaction = Some(Transaction::new(self.server.inbox.strong()));

@@ -20,7 +20,7 @@ use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::resp::{self, Value};
 use crate::real::redis::task::Task;
 use crate::real::redis::turns::Turns;
-use crate::real::redis::word::quoted;
+use crate::real::redis::word::{is, quoted};
 use crate::ring::strong::StrongPrefixes;
 
 /// The maximum number of commands in a transaction.
@@ -32,6 +32,9 @@ const BYTES_MAX: usize = 16 << 20;
 const REPLIES_MAX: usize = REPLY_MAX - BYTES_MAX;
 /// The maximum number of keys that a client can watch.
 const WATCHED_MAX: usize = 1_000;
+
+const ONE_CHANGE: &str = "UNSUPPORTED nothing was run: a transaction on a strong key is a single change, so its \
+                          commands cannot have their own options: use KV.DEFAULTS instead of KV.WITH";
 
 /// The registers that a client is watching. A transaction fails if one of them has changed since `WATCH`.
 #[derive(Clone, Debug, Default)]
@@ -81,6 +84,8 @@ pub struct Transaction {
     bytes: usize,
     /// Whether any command was rejected. If so, `EXEC` runs no commands.
     is_wrong: bool,
+    /// Whether any command may change the script cache.
+    has_scripts: bool,
 }
 
 impl Transaction {
@@ -92,6 +97,7 @@ impl Transaction {
     /// `bytes` is the length of the request.
     pub fn add(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> Value {
         self.bytes += bytes + if let Action::Reply(reply) = &action { resp::length(reply) } else { 0 };
+        self.has_scripts |= words.first().is_some_and(|name| is(name, "EVAL") || is(name, "SCRIPT"));
         let error = match action {
             Action::Reply(Value::Error(error)) => error,
             _ if self.queue.len() == COMMANDS_MAX || self.bytes > BYTES_MAX => {
@@ -116,6 +122,10 @@ impl Transaction {
 
     pub fn is_wrong(&self) -> bool {
         self.is_wrong
+    }
+
+    pub fn has_scripts(&self) -> bool {
+        self.has_scripts
     }
 
     /// Returns the keys that the commands access. The watched registers are included, because they must be read before
@@ -149,6 +159,9 @@ impl Transaction {
             ));
         }
         if let Some(key) = key {
+            if self.queue.iter().any(|queued| queued.words.first().is_some_and(|name| is(name, "KV.WITH"))) {
+                return Err(ONE_CHANGE.to_owned());
+            }
             let commands: Vec<Step> = self.queue.iter().map(Step::of).collect();
             let work = |copy| ready(apply(&commands, copy));
             match change(&handle, &key, watched.get(&key), work).await {

@@ -258,8 +258,10 @@ pub fn message(message: &Message) -> String {
             RegisterAsk::Accept(state) => format!("asks to accept {}", data(state)),
         },
         Message::Registered { answer, .. } => match &**answer {
-            RegisterAnswer::Holds { state, is_vote: true } => format!("has accepted {}", data(state)),
-            RegisterAnswer::Holds { state, is_vote: false } => format!("has a copy of {}", data(state)),
+            RegisterAnswer::Holds { state, is_vote } if *is_vote || state.is_empty() => {
+                format!("has accepted {}", data(state))
+            }
+            RegisterAnswer::Holds { state, .. } => format!("has a copy of {}", data(state)),
             RegisterAnswer::Accepted => "accepts it".into(),
             RegisterAnswer::Refused(ballot) => {
                 format!("refuses: promised round {} to {}", ballot.round, ballot.node)

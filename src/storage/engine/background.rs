@@ -84,7 +84,7 @@ impl Engine {
     }
 
     /// Replaces a long manifest with a snapshot, because it would otherwise grow until the next restart. This blocks on
-    /// a few syncs, but with the default settings, it happens only after 8 MiB of edits.
+    /// a few syncs, but it happens only after the edits have grown to the size of a memtable.
     fn shorten_manifest(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let is_idle = self.manifest.durable() == self.manifest.appended();
         if !is_idle || !self.manifest.is_overgrown(self.config.memtable_bytes) || !disk.responds() {

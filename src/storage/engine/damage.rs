@@ -111,13 +111,8 @@ impl Engine {
         let is_due = |table: &&Arc<TableMeta>| self.is_suspect(table.number) && !is_replaced(table.number);
         let mut whole = Vec::new();
         for table in self.levels.tables().filter(is_due) {
-            // If this succeeds, the footer and the index are readable.
-            let Ok(blocks) = reader::blocks(table, &mut pages) else { continue };
-            let of_table = (table.number, 0)..=(table.number, u64::MAX);
-            whole.extend(self.damaged.range(of_table).filter(|(_, offset)| {
-                let block = blocks.iter().find(|block| block.handle.offset == *offset);
-                block.is_none_or(|block| pages.fetch(table.file(), block.handle).is_ok())
-            }));
+            let places = self.damaged.range((table.number, 0)..=(table.number, u64::MAX));
+            whole.extend(reader::intact(table, places.copied().collect(), &mut pages));
         }
         // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
         // recomputed.

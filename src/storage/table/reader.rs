@@ -81,6 +81,32 @@ pub fn blocks(table: &TableMeta, pages: &mut Pages) -> Result<Vec<BlockSpan>, Re
     }
 }
 
+/// Returns those of a table's damaged `places` that can be read after all.
+pub fn intact(table: &Arc<TableMeta>, places: Vec<BlockId>, pages: &mut Pages) -> Vec<BlockId> {
+    // If this succeeds, the footer and the index are readable.
+    let Ok(blocks) = blocks(table, pages) else { return Vec::new() };
+    let (mut intact, mut bad): (Vec<_>, Vec<_>) = places.into_iter().partition(|&(_, offset)| {
+        let block = blocks.iter().find(|block| block.handle.offset == offset);
+        block.is_none_or(|block| pages.fetch(table.file(), block.handle).is_ok())
+    });
+    // A block that was corrupted before it was written has a valid checksum. Only its entries reveal the damage.
+    while !intact.is_empty()
+        && let Err(error) = walk(Run::around(Arc::from([table.clone()]), bad.clone()), pages)
+        && let Some(at) = intact.iter().position(|&(_, offset)| offset == error.offset)
+    {
+        bad.push(intact.remove(at));
+    }
+    intact
+}
+
+fn walk(mut run: Run, pages: &mut Pages) -> Result<(), ReadError> {
+    run.seek(&[], pages)?;
+    while run.head().is_some() {
+        run.advance(pages)?;
+    }
+    Ok(())
+}
+
 /// A cursor over a single table. It fails if the keys do not ascend or leave the range that the manifest records for
 /// the table, because a compaction would otherwise write unsorted or overlapping tables.
 #[derive(Clone, Debug, Hash)]

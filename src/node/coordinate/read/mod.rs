@@ -412,6 +412,10 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
             tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
             ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
         }
+        let keeps = |node| absent.iter().any(|&target| ctx.view.keepers().keeps(node, target));
+        let promoted =
+            placement.replicas(slot).iter().filter(|&&node| keeps(node) && placement.gains(node, slot));
+        promoted.for_each(|&node| tally.promote(node));
         absent.iter().for_each(|&node| tally.silent(node));
         stand_in_for_vacant(tally, op, key, placement, ctx);
     }

@@ -9,7 +9,7 @@ use crate::base::time::WallTime;
 use crate::causal::context;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Dot, Write, last_before};
-use crate::causal::register::{ACTOR, upto};
+use crate::causal::register::{ACTOR, revision, upto};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::{Edit, Update};
 use crate::causal::types::part::Holds;
@@ -129,14 +129,14 @@ fn until(expiry: Expiry, state: &Siblings) -> Option<WallTime> {
     }
 }
 
-/// Checks the precondition of a write that carries a context: the register must still hold the version that the context
-/// covers, or be empty if the context covers no version.
+/// Checks the precondition of a write that carries a context: the register must still be at the revision that the
+/// context names, or be empty if the context covers no version.
 fn check(state: &Siblings, key: &[u8], token: Option<&Bytes>, ctx: &Context) -> Result<(), Rejection> {
     let Some(token) = token else { return Ok(()) };
     let seen = ctx.open_token(key, token)?;
     let is_met = match state.versions() {
         _ if seen.is_empty() => value(state).is_none(),
-        [version] => seen.covers(version.dot),
+        [version] => revision(&seen) == version.dot.counter,
         _ => false,
     };
     if is_met { Ok(()) } else { Err(Rejection::Changed) }

@@ -198,7 +198,7 @@ impl Registers {
         &mut self,
         op: OpId,
         node: NodeId,
-        answer: RegisterAnswer,
+        mut answer: RegisterAnswer,
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
@@ -210,6 +210,12 @@ impl Registers {
         let Some(round) = self.rounds.get_mut(&key) else { return };
         if node != ctx.me() && answer != RegisterAnswer::Unable {
             round.pace(ctx.responses).note(node, round.asked, ctx.now.mono);
+        }
+        // Earlier builds vouch for a missing key even if they are still fetching its slot.
+        if let RegisterAnswer::Holds { state, is_vote } = &mut answer
+            && state.is_empty()
+        {
+            *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);

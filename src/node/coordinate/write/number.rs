@@ -8,7 +8,7 @@ use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Actor, Dot, Write};
-use crate::causal::siblings::{Siblings, SiblingsOf, Value};
+use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version};
 use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
@@ -157,7 +157,11 @@ pub fn number_again(
         }
     };
     let mut siblings = loaded.map_err(|error| refuse(error, ctx))?;
-    let Some(standing) = siblings.versions().iter().find(|version| version.dot == first.dot) else {
+    let is_first = |version: &&Version| version.dot == first.dot;
+    // An edit drops a tombstone without replacing the data that the delete has missed.
+    let dropped = first.siblings.versions().iter().find(is_first);
+    let dropped = dropped.filter(|version| version.value.is_none() && siblings.versions().is_empty());
+    let Some(standing) = siblings.versions().iter().find(is_first).or(dropped) else {
         return Ok(None);
     };
     let (value, stamp, until) = (standing.value.clone(), standing.stamp, standing.until);

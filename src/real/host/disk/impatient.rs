@@ -130,6 +130,8 @@ impl Impatient {
     }
 }
 
+// A method left to its default would never reach the real disk.
+#[deny(clippy::missing_trait_methods)]
 impl Disk for Impatient {
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
         if !is_appended_to(file) {
@@ -204,6 +206,10 @@ impl Disk for Impatient {
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         let disk = if file.kind == FileKind::Table { &mut self.disk } else { self.settled()? };
         disk.len(file)
+    }
+
+    fn evict(&mut self, file: FileName) {
+        self.disk.evict(file);
     }
 
     fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {

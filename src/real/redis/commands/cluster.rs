@@ -76,7 +76,7 @@ fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
         let mut found = Vec::new();
         let mut from = Some((slot, Bytes::default()));
         while let Some(place) = from.filter(|place| place.0 == slot && found.len() < max) {
-            let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
+            let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
             found.extend(keys.into_iter().map(|(key, _)| key).filter(|key| slot_of(key) == slot));
             from = next;
         }

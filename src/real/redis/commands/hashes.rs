@@ -83,8 +83,14 @@ fn hget(args: &[&[u8]]) -> Result<Action, String> {
 fn hmget(args: &[&[u8]]) -> Result<Action, String> {
     let names = owned(&args[1..]);
     Ok(show_map(args[0], move |fields| {
-        let value = |name: &Bytes| Ok(field(&fields, name)?.cloned().map_or(Value::Null, shown));
-        names.iter().map(value).collect::<Result<_, String>>().map(Value::Array)
+        let leaves = names.iter().map(|name| field(&fields, name)).collect::<Result<Vec<_>, _>>()?;
+        // A client can name a large set thousands of times.
+        let held: usize = fields.iter().map(|(_, leaf)| leaf.members()).sum();
+        let asked: usize = leaves.iter().flatten().map(|leaf| leaf.members()).sum();
+        if asked > held + chance::REPEATED_MAX as usize {
+            return Err("ERR the reply is too large: name each field that holds a set only once".to_owned());
+        }
+        Ok(Value::Array(leaves.into_iter().map(|leaf| leaf.cloned().map_or(Value::Null, shown)).collect()))
     }))
 }
 
@@ -146,8 +152,7 @@ fn hrandfield(args: &[&[u8]]) -> Result<Action, String> {
     };
     Ok(show_map(args[0], move |fields| {
         let chosen = chance::pick(fields.iter().collect(), count);
-        let members =
-            |(_, leaf): &&(Bytes, Leaf)| if let Leaf::Set(members) = leaf { members.len() } else { 0 };
+        let members = |(_, leaf): &&(Bytes, Leaf)| leaf.members();
         if with_values && count < 0 && chosen.iter().map(members).sum::<usize>() as i64 > chance::REPEATED_MAX
         {
             return Err(chance::too_many());

@@ -151,7 +151,7 @@ fn dbsize() -> Action {
     over_all(async |node| {
         let (mut count, mut from) = (0, Some((Slot(0), Bytes::default())));
         while let Some(place) = from {
-            let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
+            let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
             (count, from) = (count + keys.len() as i64, next);
         }
         Ok(Value::Integer(count))
@@ -165,7 +165,7 @@ fn randomkey() -> Action {
         for start in [slot, 0] {
             let mut from = Some((Slot(start), Bytes::default()));
             while let Some(place) = from {
-                let Listed { keys, next } = node.list(place, 100).await?;
+                let Listed { keys, next, .. } = node.list(place, 100).await?;
                 if let Some((key, _)) = chance::pick(keys, 1).pop() {
                     return Ok(Value::Bulk(key));
                 }
@@ -185,7 +185,7 @@ fn flush(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, vec![Touch::all(true)], async move |node| {
         let mut from = Some((Slot(0), Bytes::default()));
         while let Some(place) = from {
-            let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
+            let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
             let delete = |(key, _): &Entry| request(key, Command::Delete { context: None });
             let outcomes = node.ask(keys.iter().map(delete).collect()).await?;
             if let Some(failure) = outcomes.iter().find(|outcome| !matches!(outcome, Outcome::Written { .. }))

@@ -74,6 +74,11 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
     redis.set("sha1hex", lua.create_function(|_, text: LuaString| Ok(sha1_hex(&text.as_bytes())))?)?;
     // Scripts written for Redis 3.2 to 6 call this function before they read the time.
     redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
+    // A script may run several times, so its messages are discarded.
+    redis.set("log", lua.create_function(|_, ()| Ok(()))?)?;
+    for (level, name) in ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().enumerate() {
+        redis.set(name, level)?;
+    }
     globals.set("redis", &redis)?;
     let one = RefCell::new(one);
     let call = &|words: Variadic<LuaValue>| -> Result<Value, String> {
@@ -194,7 +199,8 @@ mod tests {
 
     fn eval(code: &str, value: Option<&str>, args: &[&str]) -> (Result<Value, String>, Option<Bytes>) {
         let value = value.map(Bytes::from);
-        let mut one = OneKey { key: "strong:k".into(), value, until: None, value_max: 1 << 20 };
+        let mut one =
+            OneKey { key: "strong:k".into(), value, until: None, value_max: 1 << 20, is_written: false };
         let args: Vec<Bytes> = args.iter().map(|arg| Bytes::from(*arg)).collect();
         let reply = run(code.as_bytes(), &args, &mut one);
         (reply, one.value)
@@ -254,6 +260,7 @@ mod tests {
             ("return unpack({}, 0, 2147483647)", "'unpack' would take too long"),
             ("return unpack({}, 0/0, '2147483647')", "'unpack' would take too long"),
             ("table.insert({}, -2^31, 1)", "'insert' would take too long"),
+            ("table.insert({}, -6577, 1)", "'insert' would take too long"),
             ("return (''):rep(2^31 - 1)", "'rep' would take too long"),
             ("return (''):find(('a*'):rep(2e5))", "'find' would take too long"),
             ("return ('a'):rep(200):match(('a?'):rep(200))", "'match' would take too long"),
@@ -273,5 +280,11 @@ mod tests {
             let error = eval(code, Some("text"), &[]).0.expect_err(code);
             assert!(error.contains(told), "{code}: {error}");
         }
+    }
+
+    #[test]
+    fn a_script_can_log_and_shift_the_elements_of_a_list() {
+        let code = "local t = {2, 3} table.insert(t, 1, 1) redis.log(redis.LOG_NOTICE, 'x') return table.remove(t, 2)";
+        assert_eq!(eval(code, None, &[]).0, Ok(Value::Integer(2)));
     }
 }

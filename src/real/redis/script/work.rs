@@ -13,14 +13,16 @@ use crate::real::redis::script::pattern::{STEPS_MAX, Search};
 
 /// The maximum length of a table, and the maximum index or count, in a checked call.
 const ELEMENTS_MAX: f64 = 2e7;
+/// The maximum number of nil elements that a call may shift. Shifting one can rehash the whole table.
+const HOLES_MAX: usize = 16;
 
 type Check = fn(&Args) -> bool;
 
 /// The checked functions, each with its library and a check that its arguments are harmless.
 const CHECKED: [(&str, &str, Check); 8] = [
     ("_G", "unpack", |args| args.are_small(&[1, 2])),
-    ("table", "insert", |args| args.values.len() < 3 || args.are_small(&[1])),
-    ("table", "remove", |args| args.are_small(&[1])),
+    ("table", "insert", |args| args.values.len() < 3 || args.can_shift()),
+    ("table", "remove", |args| args.can_shift()),
     ("string", "rep", |args| args.are_small(&[1])),
     ("string", "find", |args| args.find()),
     ("string", "match", |args| args.search_once()),
@@ -78,6 +80,16 @@ impl Args<'_> {
         let length = self.values.first().and_then(LuaValue::as_table).map_or(0, Table::raw_len);
         let numbers = places.iter().filter_map(|&place| self.number(place));
         numbers.chain([length as f64]).all(|number| number.abs() <= ELEMENTS_MAX)
+    }
+
+    /// Checks a call that shifts a table's elements, starting at the position in the second argument.
+    fn can_shift(&self) -> bool {
+        let Some((table, from)) = self.values.first().and_then(LuaValue::as_table).zip(self.number(1)) else {
+            return self.are_small(&[1]);
+        };
+        let is_hole = |&at: &i64| matches!(table.raw_get(at), Ok(LuaValue::Nil));
+        self.are_small(&[1])
+            && (from as i64..=table.raw_len() as i64).filter(is_hole).nth(HOLES_MAX).is_none()
     }
 
     /// Returns whether `rehearse` finishes a search for the second argument in the first. Patterns end at a zero byte.
