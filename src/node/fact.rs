@@ -125,7 +125,7 @@ facts! {
     AccusationWithheld = "accusation_withheld",
     /// After its disk had been lost or replaced with an old copy, a node moved to a higher generation.
     GenerationRaised = "generation_raised",
-    /// A member proved that a node's disk lacks writes that were once durable on it.
+    /// A member or a layout proved that a node's disk lacks writes that were once durable on it.
     OldCopyNoticed = "old_copy_noticed",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::base::time::Instant;
 use crate::disk::DiskError;
 use crate::member::gossip::Standing;
@@ -18,6 +18,7 @@ use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::ring::history::History;
+use crate::ring::placement::Placement;
 
 /// The number of times per gossip round that a node checks the progress of a layout change.
 const LOOKS: u64 = 16;
@@ -53,6 +54,12 @@ pub fn adopt(
             return Ok(());
         }
     }
+    if before.as_ref().is_some_and(|before| has_missed_transfer(before, history, shared, cluster, at, env)) {
+        // The loss must be on disk before the layout is. Otherwise, the floor would extend to slots that this node has
+        // never received, and repair would delete their keys from the other replicas.
+        env.out.facts.push(Fact::OldCopyNoticed);
+        life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
+    }
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
         Adopted::Unsaved => {
@@ -77,6 +84,30 @@ pub fn adopt(
     }
     look_again(shared, env);
     Ok(())
+}
+
+/// Returns whether `history` shows that this node has completed a layout change that its disk knows nothing of. The
+/// disk must then be an old copy.
+fn has_missed_transfer(
+    before: &Placement,
+    history: &History,
+    shared: &mut Shared,
+    cluster: &Cluster,
+    at: &Mechanisms,
+    env: &mut Env,
+) -> bool {
+    let (me, oldest) = (shared.identity.node, history.versions().1);
+    let has_retired = !before.is_of_other_cluster(history.id()) && oldest > before.history().versions().1;
+    if !has_retired || shared.identity.loss().is_some() || history.newest().is_lost(me) {
+        return false;
+    }
+    let Some(after) = env.placement_during(history, Some(before)) else { return false };
+    // No change can end without the sole member.
+    let was_alone = before.history().nodes().into_iter().eq([me]) && oldest > before.id().version;
+    let ctx = &shared.context(cluster.view(), Some(before), env);
+    let is_missing = |slot| !before.owns(me, slot) || !at.replica.completeness.is_complete(slot, ctx);
+    let mut owned = after.runs().filter(|run| after.owns(me, Slot(run.start))).flatten().map(Slot);
+    owned.any(|slot| !after.gains(me, slot) && (was_alone || is_missing(slot)))
 }
 
 /// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as

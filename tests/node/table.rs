@@ -231,11 +231,16 @@ impl Table {
 
     /// Delivers frames until none remain in flight.
     pub fn deliver(&mut self) {
+        self.deliver_except(|_| false);
+    }
+
+    /// Like [`Table::deliver`], but holds back the messages that match `is_late` until their receiver is woken.
+    pub fn deliver_except(&mut self, is_late: impl Fn(&Message) -> bool) {
         while let Some((source, to, from, message)) = self.wire.pop_front() {
             if self.cut.contains(&(source, to)) || !self.nodes.contains_key(&to) {
                 continue;
             }
-            if self.asleep.contains(&to) {
+            if self.asleep.contains(&to) || is_late(&message) {
                 self.unread.push((source, to, from, message));
                 continue;
             }

@@ -8,6 +8,7 @@ use kvsim::causal::types::edit::{Edit, Update};
 use kvsim::causal::types::part::{Holds, Kind};
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::node::fact::Fact;
+use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Options, Outcome, Rejection, Request};
 use kvsim::quorum::tally::Level;
 
@@ -372,4 +373,22 @@ fn a_concurrent_edit_does_not_stop_a_delete_from_removing_older_members() {
     table.ask(1, add("set", "new"));
     table.deliver();
     assert_eq!(leaf(&mut table, 2, "set"), set(&["new"]));
+}
+
+#[test]
+fn a_delete_removes_a_count_that_it_had_missed_although_the_count_has_grown_since() {
+    let mut table = Table::new(3);
+    for node in [1, 2] {
+        table.request(node, count("other", 1)).expect("written");
+    }
+    table.partition(&[1]);
+    table.request(2, count("counter", 10)).expect("written");
+    table.heal();
+    table.ask(1, delete("counter", None));
+    // The reports of the missed count are overtaken by the next increment.
+    table.deliver_except(|message| matches!(message, Message::Stored { beside: Some(_), .. }));
+    table.request(2, count("counter", 1)).expect("written");
+    table.wake(1);
+    table.deliver();
+    assert_eq!(leaf(&mut table, 1, "counter"), Some(Leaf::Counter(1)));
 }

@@ -65,6 +65,22 @@ impl Siblings {
         (!cleared.is_empty()).then(|| self.leave(write, field, PartContent::Cleared(cleared)))
     }
 
+    /// Deletes the counter parts in `reported` that later increments have already replaced here. Those increments
+    /// include the reported totals, so only a record can delete them.
+    pub fn clear_continued(&mut self, write: Write, reported: &Siblings) {
+        let is_counted = |part: &&TypedPart| matches!(part.content, PartContent::Counted(_));
+        let is_continued = |old: &&TypedPart| {
+            let mut counts = self.field(old.field.as_ref()).filter(is_counted);
+            old.dot.series() >= self.clock().floor()
+                && counts.any(|new| new.dot.actor == old.dot.actor && new.dot > old.dot)
+        };
+        let continued: Vec<TypedPart> =
+            reported.parts().iter().filter(is_counted).filter(is_continued).cloned().collect();
+        for part in continued {
+            self.leave_cleared(write, &part.field, core::slice::from_ref(&part));
+        }
+    }
+
     /// Prepares an increment of `field`. If the actor's recorded total belongs to an earlier series, gives it a new
     /// dot, because another replica may drop the old record before the increment arrives there.
     pub(in crate::causal) fn renew_cleared(&mut self, write: Write, field: &Option<Bytes>) {

@@ -42,6 +42,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::{Transfer, everything};
 use crate::node::replica::floor::Floor;
+use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, note_error, promises};
 use crate::repair::exchange::TransferPage;
 use crate::repair::refetch::Part;
@@ -109,6 +110,9 @@ impl Rebuild {
                 Why::DiskLost => self.is_new_disk,
                 Why::SlotsGained => placement.history().layouts()[0].member(me).is_none(),
             };
+            // If an earlier task has completed slots without a floor, their sources may have been damaged.
+            let is_fresh =
+                is_fresh && (replica.completeness.received().is_empty() || replica.store.floor.series() > 0);
             RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
         });
         job.transfer.throttle.adapt();
@@ -239,6 +243,18 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
     Ok(())
 }
 
+/// Gives up the floor until the next sweep, because this node may lack older writes. If a source's damage is transient,
+/// the floor would declare its keys deleted.
+fn drop_floor(replica: &mut Replica, ctx: &mut Context) -> Result<(), StoreError> {
+    let store = &mut replica.store;
+    if store.floor.series() > 0 {
+        promises::keep_swept_series(store, ctx.disk)?;
+        Floor::default().record(&mut store.engine, ctx.disk)?;
+        store.floor = Floor::default();
+    }
+    Ok(())
+}
+
 impl RebuildTask {
     /// Returns whether the node needs a new transfer to complete any more slots. A source that previously could not
     /// send a slot may now be able to, so the node must query that source again even if another source remains down.
@@ -248,7 +264,7 @@ impl RebuildTask {
     }
 
     /// Records which slots in `part` are now complete.
-    fn note_complete(&self, part: &Part, replica: &mut Replica, ctx: &mut Context) {
+    fn note_complete(&mut self, part: &Part, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let is_new = |slot: &Slot| {
             !replica.completeness.received().contains(*slot)
@@ -258,10 +274,27 @@ impl RebuildTask {
                 }
         };
         let slots: Vec<Slot> = part.slots().filter(is_new).collect();
+        if slots.iter().any(|&slot| self.lacks_intact_source(slot, ctx.me(), placement)) {
+            self.is_fresh = false;
+            if drop_floor(replica, ctx).is_err() {
+                // The next round checks the slots again.
+                return self.checked = None;
+            }
+        }
         replica.store.floor.extend(slots.iter().copied());
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }
+    }
+
+    /// Returns whether a source has reported damage in `slot` and no other source has sent the slot intact.
+    fn lacks_intact_source(&self, slot: Slot, me: NodeId, placement: &Placement) -> bool {
+        let (compared, replicas) = (self.transfer.compared(), placement.replicas(slot));
+        let is_source =
+            |node| node != me && !placement.gains(node, slot) && !placement.layout().is_lost(node);
+        let is_intact = |node| compared.has_sent_whole(node, slot) && !compared.is_damaged(node, slot);
+        replicas.iter().any(|&node| compared.is_damaged(node, slot))
+            && !replicas.iter().any(|&node| is_source(node) && is_intact(node))
     }
 
     /// Returns whether every other replica has sent all its data for `slot`.

@@ -16,6 +16,7 @@ use crate::causal::types::view::Leaf;
 use crate::node::listing::Listed;
 use crate::node::request::{Command, Options, Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
+use crate::quorum::tally::Level;
 use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Ticket};
 use crate::real::redis::held::Held;
 use crate::real::redis::server::Server;
@@ -182,18 +183,24 @@ impl Handle {
         if disputed.is_empty() {
             return;
         }
-        let get = |key: &Bytes| self.request(key, Command::Get { context: None });
-        let outcomes = self.ask(disputed.iter().map(get).collect()).await.unwrap_or_default();
-        for (key, outcome) in disputed.into_iter().zip(outcomes) {
-            let holds = match outcome {
-                Outcome::Found { values, is_deleted, .. } => {
-                    (!is_deleted && !values.is_empty()).then_some(Holds::Plain)
-                }
-                Outcome::Typed { view, .. } => Some(view.holds()),
-                _ => continue,
-            };
-            listed.keys.retain(|(other, _)| *other != key);
-            listed.keys.extend(holds.map(|holds| (key, holds)));
+        let options = Options { r: Some(Level::Quorum), ..Options::default() };
+        for keys in disputed.chunks(TOGETHER) {
+            // The values are dropped at once, so they do not count towards the command's read limit.
+            let node = Handle { read: Arc::default(), ..self.with(options.clone()) };
+            let get = |key: &Bytes| node.request(key, Command::Get { context: None });
+            for (key, outcome) in
+                keys.iter().zip(node.ask(keys.iter().map(get).collect()).await.unwrap_or_default())
+            {
+                let holds = match outcome {
+                    Outcome::Found { values, is_deleted, .. } => {
+                        (!is_deleted && !values.is_empty()).then_some(Holds::Plain)
+                    }
+                    Outcome::Typed { view, .. } => Some(view.holds()),
+                    _ => continue,
+                };
+                listed.keys.retain(|(other, _)| other != key);
+                listed.keys.extend(holds.map(|holds| (key.clone(), holds)));
+            }
         }
         listed.keys.sort_by_cached_key(|(key, _)| (slot_of(key), key.clone()));
     }

@@ -44,7 +44,7 @@ use crate::node::message::Message;
 use crate::node::replica::Replica;
 use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
-use crate::quorum::register::{Poll, RegisterAnswer};
+use crate::quorum::register::{Poll, RegisterAnswer, VOUCHES_SINCE};
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
@@ -215,7 +215,8 @@ impl Registers {
         if let RegisterAnswer::Holds { state, is_vote } = &mut answer
             && state.is_empty()
         {
-            *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
+            *is_vote &= ctx.view.version(node).is_none_or(|version| version >= VOUCHES_SINCE)
+                && ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);

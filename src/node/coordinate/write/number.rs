@@ -185,6 +185,7 @@ pub fn number_again(
     let write =
         Write { actor, above: replica.numbering.base_for(siblings.clock(), actor), stamp, id: first.id };
     let held = siblings.value_bytes();
+    siblings.clear_continued(write, beside);
     let (mut siblings, dot) = siblings.after_replacing(write, Some(&met), Replaced::Held, value);
     siblings.expire_at(dot, until);
     check_bounds(&siblings, held, ctx)?;
