@@ -325,4 +325,16 @@ mod tests {
         retry.merge(&first);
         assert_eq!(retry.until(), Some(WallTime(50)));
     }
+
+    #[test]
+    fn an_emptied_set_does_not_pass_its_expiry_time_to_a_concurrent_addition() {
+        let mut one = Siblings::default();
+        edit(&mut one, by(1, 10), Update::Add("a".into()));
+        edit(&mut one, by(1, 11), Update::Expire(Some(WallTime(50))));
+        let mut other = one.clone();
+        edit(&mut one, by(1, 12), Update::TakeOut("a".into()));
+        edit(&mut other, by(2, 13), Update::Add("b".into()));
+        one.merge(&other);
+        assert_eq!(one.until(), None);
+    }
 }

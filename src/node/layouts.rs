@@ -18,6 +18,7 @@ use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::ring::history::History;
+use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 
 /// The number of times per gossip round that a node checks the progress of a layout change.
@@ -98,7 +99,8 @@ fn has_missed_transfer(
 ) -> bool {
     let (me, oldest) = (shared.identity.node, history.versions().1);
     let has_retired = !before.is_of_other_cluster(history.id()) && oldest > before.history().versions().1;
-    if !has_retired || shared.identity.loss().is_some() || history.newest().is_lost(me) {
+    let was_whole = at.replica.completeness.was_whole(LayoutId { version: oldest, ..before.id() });
+    if !has_retired || was_whole || shared.identity.loss().is_some() || history.newest().is_lost(me) {
         return false;
     }
     let Some(after) = env.placement_during(history, Some(before)) else { return false };

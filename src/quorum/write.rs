@@ -246,6 +246,12 @@ impl WriteTally {
         self.nodes(self.replicas.all() & !self.held & !self.failed)
     }
 
+    /// Returns whether a replica that is neither excused nor replaced by a stand-in has yet to respond.
+    pub fn expects_replica(&self) -> bool {
+        let replaced = self.stand_ins.iter().fold(self.excused, |mask, asked| mask | asked.seat);
+        self.replicas.all() & !self.held & !self.failed & !replaced != 0
+    }
+
     fn nodes(&self, mask: Mask) -> impl Iterator<Item = NodeId> {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & mask != 0)
     }

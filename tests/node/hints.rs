@@ -42,7 +42,10 @@ fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     table.partition(&[replicas[2]]);
     table.advance(Duration::from_secs(8));
     table.slow_disks.insert(replicas[1]);
-    let outcome = table.request(replicas[0], put("key", "value"));
+    let tag = table.ask(replicas[0], put("key", "value"));
+    // The write first waits a moment for the slow replica, which may know of a value that it must replace.
+    table.advance(Duration::from_millis(200));
+    let outcome = table.replies.get(&tag);
     assert!(matches!(outcome, Some(Outcome::Written { acks: 2, hints: 1, durable: 1, .. })), "{outcome:?}");
     let tag = table.ask(replicas[0], strict(put("{key}strict", "value")));
     table.deliver();

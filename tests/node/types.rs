@@ -1,13 +1,14 @@
 //! Tests for convergent types: several coordinators concurrently edit counters, sets, registers and maps.
 
 use kvsim::base::bytes::Bytes;
-use kvsim::base::id::RequestId;
+use kvsim::base::id::{NodeId, RequestId};
 use kvsim::base::limits::EDITS_MAX;
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::{Edit, Update};
 use kvsim::causal::types::part::{Holds, Kind};
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Options, Outcome, Rejection, Request};
 use kvsim::quorum::tally::Level;
@@ -391,4 +392,35 @@ fn a_delete_removes_a_count_that_it_had_missed_although_the_count_has_grown_sinc
     table.wake(1);
     table.deliver();
     assert_eq!(leaf(&mut table, 1, "counter"), Some(Leaf::Counter(1)));
+}
+
+#[test]
+fn a_removal_queries_replicas_that_have_been_silent_for_a_moment() {
+    let mut table = Table::new(3);
+    table.request(1, add("set", "a")).expect("written");
+    table.partition(&[1]);
+    table.request(2, add("set", "b")).expect("written");
+    table.ask(1, add("other", "member"));
+    table.advance(Duration::from_millis(300));
+    table.heal();
+    table.request(1, edit("set", None, Update::TakeOut("b".into()))).expect("written");
+    assert_eq!(leaf(&mut table, 2, "set"), set(&["a"]));
+}
+
+#[test]
+fn a_delete_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_acknowledged() {
+    let mut table = Table::new(5);
+    let (replicas, _) = table.replicas("set");
+    table.request(replicas[0], add("set", "a")).expect("written");
+    table.partition(&replicas[..1]);
+    table.request(replicas[1], add("set", "b")).expect("written");
+    table.heal();
+    table.close(replicas[2]);
+    table.step(replicas[0], Input::PeerClosed { node: NodeId(replicas[2]) });
+    let tag = table.ask(replicas[0], delete("set", None));
+    table.deliver_except(|message| matches!(message, Message::Stored { beside: Some(_), .. }));
+    assert!(!table.replies.contains_key(&tag));
+    table.wake(replicas[0]);
+    table.deliver();
+    assert_eq!(leaf(&mut table, replicas[1], "set"), None);
 }

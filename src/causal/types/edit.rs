@@ -160,11 +160,7 @@ impl Siblings {
     pub fn edit(&mut self, write: Write, edits: &[Edit]) -> Result<Edited, EditError> {
         assert!(!edits.is_empty(), "a request must have at least one edit");
         let mut next = self.clone();
-        if next.holds_all().is_empty() {
-            // The key does not exist, perhaps because its last set member was removed. The old expiry time must not
-            // carry over to the new value.
-            next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
-        }
+        next.drop_idle_expiry();
         edits.iter().filter(|edit| edit.counts()).for_each(|edit| next.renew_cleared(write, &edit.field));
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
@@ -180,6 +176,10 @@ impl Siblings {
             dot = left.unwrap_or_else(|| next.number(write));
             result = if edit.counts() { changed } else { result.saturating_add(changed) };
         }
+        // The coordinator of the next edit may not know that this one has emptied the key.
+        if edits.iter().any(Edit::removes) {
+            next.drop_idle_expiry();
+        }
         next.drop_superseded_records();
         next.drop_tombstones();
         let is_gone =
@@ -189,6 +189,14 @@ impl Siblings {
         next.remember(write, dot, edits.len() as u64, replaced);
         *self = next;
         Ok(Edited { dot, result })
+    }
+
+    /// Drops the expiry time if the key does not exist, perhaps because its last set member was removed. The time must
+    /// not carry over to a new value.
+    fn drop_idle_expiry(&mut self) {
+        if self.holds_all().is_empty() {
+            self.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
+        }
     }
 
     /// Deletes any counters that assignments in `edits` will overwrite. Returns the number of fields that held only a

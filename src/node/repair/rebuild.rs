@@ -274,7 +274,12 @@ impl RebuildTask {
                 }
         };
         let slots: Vec<Slot> = part.slots().filter(is_new).collect();
-        if slots.iter().any(|&slot| self.lacks_intact_source(slot, ctx.me(), placement)) {
+        // An undamaged source is no substitute, because it may have been rebuilt from the damaged one.
+        let compared = self.transfer.compared();
+        if slots
+            .iter()
+            .any(|&slot| placement.replicas(slot).iter().any(|&node| compared.is_damaged(node, slot)))
+        {
             self.is_fresh = false;
             if drop_floor(replica, ctx).is_err() {
                 // The next round checks the slots again.
@@ -285,16 +290,6 @@ impl RebuildTask {
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }
-    }
-
-    /// Returns whether a source has reported damage in `slot` and no other source has sent the slot intact.
-    fn lacks_intact_source(&self, slot: Slot, me: NodeId, placement: &Placement) -> bool {
-        let (compared, replicas) = (self.transfer.compared(), placement.replicas(slot));
-        let is_source =
-            |node| node != me && !placement.gains(node, slot) && !placement.layout().is_lost(node);
-        let is_intact = |node| compared.has_sent_whole(node, slot) && !compared.is_damaged(node, slot);
-        replicas.iter().any(|&node| compared.is_damaged(node, slot))
-            && !replicas.iter().any(|&node| is_source(node) && is_intact(node))
     }
 
     /// Returns whether every other replica has sent all its data for `slot`.

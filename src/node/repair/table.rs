@@ -57,7 +57,7 @@ const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TableRepair {
     task: Option<TableRepairTask>,
-    /// The time since which the repair has been waiting because it [relies on newcomers](relies_on_newcomers).
+    /// The time since which this node has had read errors, which may be transient.
     waits_since: Option<Instant>,
     pub(in crate::node) reindex: Reindex,
 }
@@ -90,10 +90,9 @@ impl TableRepair {
         let current = self.task.as_ref().map(|job| job.suspect.table);
         let under_way = suspects.iter().find(|suspect| Some(suspect.table) == current);
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
-        let waits =
-            relies_on_newcomers(&suspect, ctx.me(), placement) && replica.store.engine.may_pass(ctx.disk);
-        self.waits_since = waits.then(|| self.waits_since.unwrap_or(ctx.now.mono));
-        if self.waits_since.is_some_and(|since| ctx.now.mono.since(since) < READ_ERRORS_PASS) {
+        let may_pass = replica.store.engine.may_pass(ctx.disk);
+        self.waits_since = may_pass.then(|| self.waits_since.unwrap_or(ctx.now.mono));
+        if self.is_patient(ctx) && relies_on_newcomers(&suspect, ctx.me(), placement) {
             self.task = None;
             return ctx.fact(Fact::DamageRemains);
         }
@@ -116,6 +115,11 @@ impl TableRepair {
         for node in usable.collect::<Vec<_>>() {
             job.ask(node, ctx);
         }
+    }
+
+    /// Returns whether this node still expects its read errors to pass.
+    fn is_patient(&self, ctx: &Context) -> bool {
+        self.waits_since.is_some_and(|since| ctx.now.mono.since(since) < READ_ERRORS_PASS)
     }
 
     /// Rereads the damaged ranges. Returns true if any have become readable, in which case the next round starts over
@@ -155,6 +159,7 @@ impl TableRepair {
     /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
     /// driver.
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let is_patient = self.is_patient(ctx);
         let Some(job) = &mut self.task else { return };
         if !replica.store.engine.is_suspect(job.suspect.table) {
             self.task = None;
@@ -163,6 +168,9 @@ impl TableRepair {
         }
         if replica.store.engine.is_rewriting() || job.refetch.found().is_none() || !job.add_own(replica, ctx)
         {
+            return;
+        }
+        if is_patient && job.may_hold_last_copy(ctx) {
             return;
         }
         let durable = replica.store.engine.durable();
@@ -270,7 +278,20 @@ impl TableRepairTask {
     /// replica has sent its data for that position or reported the data as permanently lost.
     fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
         let mut slots = self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot));
-        slots.all(|slot| self.refetch.is_known(slot, &sources(slot, me, placement).collect::<Vec<_>>()))
+        slots.all(|slot| {
+            // A replica that has just gained the slot reports no damage, although it may have no data yet.
+            let (new, old): (Vec<_>, Vec<_>) =
+                sources(slot, me, placement).partition(|&node| placement.gains(node, slot));
+            self.refetch.is_known(slot, if old.is_empty() { &new } else { &old })
+        })
+    }
+
+    /// Returns whether every other replica of some affected slot has reported damage in that slot.
+    fn may_hold_last_copy(&self, ctx: &Context) -> bool {
+        let Some(placement) = ctx.placement.filter(|_| self.refetch.is_shared()) else { return false };
+        let (me, parts) = (ctx.me(), parts(&self.suspect));
+        let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
+        slots.any(|slot| sources(slot, me, placement).all(|node| self.refetch.is_damaged(node, slot)))
     }
 
     /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's

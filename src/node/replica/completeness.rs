@@ -27,6 +27,8 @@ pub struct Completeness {
     received: SlotSet,
     /// The end of the log at the latest change to `received`.
     recorded: Position,
+    /// The newest layout for which this node has received all its slots. A later layout may void parts of `received`.
+    whole: LayoutId,
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
@@ -54,7 +56,13 @@ impl Completeness {
         Completeness {
             received: note.map(|note| note.received).unwrap_or_default(),
             recorded: Position::default(),
+            whole: store.note(keyspace::WHOLE, disk).unwrap_or_default(),
         }
+    }
+
+    /// Returns whether this node has received all its slots for the given layout or a later one.
+    pub fn was_whole(&self, layout: LayoutId) -> bool {
+        self.whole.founding == layout.founding && self.whole.version >= layout.version
     }
 
     /// Returns whether the node may serve reads for a slot.
@@ -107,6 +115,12 @@ impl Completeness {
         // If the note cannot be written, the node requests these slots again after its next restart. It must still
         // wait for their data to become durable.
         let _optional = store.write(keyspace::SENT, &note, ctx.disk);
+        let has_all =
+            |placement: &Placement| placement.fetched_by(ctx.me()).all(|slot| note.received.contains(slot));
+        if self.whole != layout && ctx.placement.is_some_and(|it| it.history().is_changing() && has_all(it)) {
+            self.whole = layout;
+            let _optional = store.write(keyspace::WHOLE, &layout, ctx.disk);
+        }
         self.recorded = store.appended();
     }
 
@@ -114,8 +128,11 @@ impl Completeness {
     /// the previous placement, `before`.
     pub fn relocate(&mut self, before: &Placement, store: &mut Store, ctx: &mut Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.received.is_empty()) else { return };
-        let me = ctx.me();
-        self.received.retain(|slot| placement.keeps(me, slot) && placement.has_same_replicas(before, slot));
+        // Under a layout that this node has skipped, the slots may have belonged to other nodes.
+        let (me, is_continuous) = (ctx.me(), placement.history().versions().1 <= before.id().version);
+        self.received.retain(|slot| {
+            is_continuous && placement.keeps(me, slot) && placement.has_same_replicas(before, slot)
+        });
         self.record(store, ctx);
     }
 

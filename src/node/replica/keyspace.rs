@@ -35,6 +35,9 @@ const FORMAT: u8 = 9;
 /// The engine key of the note listing the slots that this node has received from other replicas.
 pub const SENT: &[u8] = &[NOTE, b's', b'e', b'n', b't'];
 
+/// The engine key of the note naming the newest layout for which this node has received all its slots.
+pub const WHOLE: &[u8] = &[NOTE, b'w', b'h', b'o', b'l', b'e'];
+
 /// The engine keys of the notes that no other replica can restore.
 pub const IRREPLACEABLE: [&[u8]; 4] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE];
 /// The engine key of the note holding the [floor](crate::node::replica::floor).

@@ -99,8 +99,10 @@ pub fn must_catch_up(
 ) -> Option<Quorum> {
     let must = match command {
         Command::Edit { edits } if consistency.sloppy => {
-            (edits.iter().any(Edit::removes) || awaits_hints(route, ctx))
-                && certainty(route, ctx) != Certainty::Alone
+            // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
+            let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
+            edits.iter().any(Edit::removes) && route.placement.replicas(route.slot).iter().any(is_usable)
+                || awaits_hints(route, ctx) && certainty(route, ctx) != Certainty::Alone
         }
         Command::Edit { .. }
         | Command::Delete { context: None }
@@ -182,7 +184,10 @@ impl Questions {
         let is_strict = quorum.is_some() && !consistency.sloppy;
         let mut waits_for = if is_strict { Vec::new() } else { keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
-        waits_for.retain(|&node| node != ctx.me() && (is_strict || ctx.responds(node)));
+        let is_alone = quorum.is_some() && certainty(route, ctx) == Certainty::Alone;
+        waits_for.retain(|&node| {
+            node != ctx.me() && (is_strict || ctx.responds(node) || is_alone && ctx.usable(node))
+        });
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());

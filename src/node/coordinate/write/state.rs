@@ -97,6 +97,9 @@ impl WriteOp {
     /// cover.
     pub fn is_met(&self) -> bool {
         let told = usize::from(self.tally.acks()).saturating_sub(self.forgetful.len());
+        // A stand-in knows nothing of the key, so it counts only if no replica is left that could report instead.
+        let hints = usize::from(self.tally.hints());
+        let told = if hints > 0 && self.tally.expects_replica() { told.saturating_sub(hints) } else { told };
         let is_told =
             self.kind != WriteKind::Plain || self.is_hasty || told >= usize::from(self.tally.needed());
         is_told && self.keepers.is_empty() && self.tally.is_met()
