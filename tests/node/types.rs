@@ -396,15 +396,18 @@ fn a_delete_removes_a_count_that_it_had_missed_although_the_count_has_grown_sinc
 
 #[test]
 fn a_removal_queries_replicas_that_have_been_silent_for_a_moment() {
-    let mut table = Table::new(3);
-    table.request(1, add("set", "a")).expect("written");
-    table.partition(&[1]);
-    table.request(2, add("set", "b")).expect("written");
-    table.ask(1, add("other", "member"));
-    table.advance(Duration::from_millis(300));
-    table.heal();
-    table.request(1, edit("set", None, Update::TakeOut("b".into()))).expect("written");
-    assert_eq!(leaf(&mut table, 2, "set"), set(&["a"]));
+    for millis in [10, 30, 60, 110, 200] {
+        let mut table = Table::new(3);
+        table.request(1, add("set", "a")).expect("written");
+        table.partition(&[1]);
+        table.request(2, add("set", "b")).expect("written");
+        table.advance(Duration::from_millis(1));
+        table.ask(1, put_with("other", "value", None));
+        table.advance(Duration::from_millis(millis));
+        table.heal();
+        table.request(1, edit("set", None, Update::TakeOut("b".into()))).expect("written");
+        assert_eq!(leaf(&mut table, 2, "set"), set(&["a"]));
+    }
 }
 
 #[test]
