@@ -18,7 +18,7 @@ use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::ring::history::History;
-use crate::ring::layout::LayoutId;
+use crate::ring::layout::{Layout, LayoutId};
 use crate::ring::placement::Placement;
 
 /// The number of times per gossip round that a node checks the progress of a layout change.
@@ -99,17 +99,26 @@ fn has_missed_transfer(
 ) -> bool {
     let (me, oldest) = (shared.identity.node, history.versions().1);
     let has_retired = !before.is_of_other_cluster(history.id()) && oldest > before.history().versions().1;
-    let was_whole = at.replica.completeness.was_whole(LayoutId { version: oldest, ..before.id() });
-    if !has_retired || was_whole || shared.identity.loss().is_some() || history.newest().is_lost(me) {
+    if !has_retired || shared.identity.loss().is_some() || history.newest().is_lost(me) {
         return false;
     }
     let Some(after) = env.placement_during(history, Some(before)) else { return false };
     // No change can end without the sole member.
     let was_alone = before.history().nodes().into_iter().eq([me]) && oldest > before.id().version;
     let ctx = &shared.context(cluster.view(), Some(before), env);
-    let is_missing = |slot| !before.owns(me, slot) || !at.replica.completeness.is_complete(slot, ctx);
-    let mut owned = after.runs().filter(|run| after.owns(me, Slot(run.start))).flatten().map(Slot);
-    owned.any(|slot| !after.gains(me, slot) && (was_alone || is_missing(slot)))
+    let completeness = &at.replica.completeness;
+    let is_missing = |slot| !before.owns(me, slot) || !completeness.is_complete(slot, ctx);
+    let owned = after.runs().filter(|run| after.owns(me, Slot(run.start))).flatten().map(Slot);
+    let mut missing =
+        owned.filter(|&slot| !after.gains(me, slot) && (was_alone || is_missing(slot))).peekable();
+    if missing.peek().is_none() {
+        return false;
+    }
+    // An overlapping change may have voided the record of slots that this node had received in full.
+    let is_whole =
+        |layout: &&Layout| LayoutId { version: layout.version, ..before.id() } == completeness.whole();
+    let whole = before.history().layouts().iter().find(is_whole).map(Placement::of);
+    was_alone || missing.any(|slot| !whole.as_ref().is_some_and(|whole| whole.owns(me, slot)))
 }
 
 /// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as

@@ -226,8 +226,9 @@ impl Mechanisms {
     pub fn relocate(&mut self, before: &Placement, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
-        replica.store.floor.place(replica.completeness.complete_slots(ctx));
-        if replica.store.floor.series() > 0 {
+        let series = replica.store.floor.series();
+        replica.store.floor.place(replica.completeness.complete_slots(series, ctx));
+        if series > 0 {
             // A restart derives the slots again, but a reader of the disk alone depends on the recorded ones.
             replica.store.floor.record(&mut replica.store.engine, ctx.disk).ok();
         }

@@ -89,7 +89,8 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     Recount::save(&mut at.replica, ctx);
-    at.replica.store.floor.place(at.replica.completeness.complete_slots(ctx));
+    let series = at.replica.store.floor.series();
+    at.replica.store.floor.place(at.replica.completeness.complete_slots(series, ctx));
     Ok((shared, cluster, at))
 }
 

@@ -42,7 +42,6 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::{Transfer, everything};
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, note_error, promises};
 use crate::repair::exchange::TransferPage;
 use crate::repair::refetch::Part;
@@ -110,9 +109,6 @@ impl Rebuild {
                 Why::DiskLost => self.is_new_disk,
                 Why::SlotsGained => placement.history().layouts()[0].member(me).is_none(),
             };
-            // If an earlier task has completed slots without a floor, their sources may have been damaged.
-            let is_fresh =
-                is_fresh && (replica.completeness.received().is_empty() || replica.store.floor.series() > 0);
             RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
         });
         job.transfer.throttle.adapt();
@@ -236,21 +232,9 @@ fn store(key: &Bytes, siblings: &Siblings, ingests: bool, replica: &mut Replica,
 /// the transfer proves nothing about the data that they already had.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
     if series > replica.store.floor.series() {
-        let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
+        let floor = Floor::new(series, replica.completeness.complete_slots(series, ctx));
         floor.record(&mut replica.store.engine, ctx.disk)?;
         replica.store.floor = floor;
-    }
-    Ok(())
-}
-
-/// Gives up the floor until the next sweep, because this node may lack older writes. If a source's damage is transient,
-/// the floor would declare its keys deleted.
-fn drop_floor(replica: &mut Replica, ctx: &mut Context) -> Result<(), StoreError> {
-    let store = &mut replica.store;
-    if store.floor.series() > 0 {
-        promises::keep_swept_series(store, ctx.disk)?;
-        Floor::default().record(&mut store.engine, ctx.disk)?;
-        store.floor = Floor::default();
     }
     Ok(())
 }
@@ -276,17 +260,18 @@ impl RebuildTask {
         let slots: Vec<Slot> = part.slots().filter(is_new).collect();
         // An undamaged source is no substitute, because it may have been rebuilt from the damaged one.
         let compared = self.transfer.compared();
-        if slots
-            .iter()
-            .any(|&slot| placement.replicas(slot).iter().any(|&node| compared.is_damaged(node, slot)))
-        {
-            self.is_fresh = false;
-            if drop_floor(replica, ctx).is_err() {
-                // The next round checks the slots again.
-                return self.checked = None;
-            }
+        let is_damaged =
+            |&slot: &Slot| placement.replicas(slot).iter().any(|&node| compared.is_damaged(node, slot));
+        let damaged: Vec<Slot> = slots.iter().copied().filter(is_damaged).collect();
+        if !damaged.is_empty() && replica.completeness.doubt(&damaged, &mut replica.store, ctx).is_err() {
+            // The next round checks the slots again.
+            return self.checked = None;
         }
-        replica.store.floor.extend(slots.iter().copied());
+        let series = replica.store.floor.series();
+        replica
+            .store
+            .floor
+            .extend(slots.iter().copied().filter(|&slot| replica.completeness.is_proven(slot, series)));
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }

@@ -57,8 +57,10 @@ const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TableRepair {
     task: Option<TableRepairTask>,
-    /// The time since which this node has had read errors, which may be transient.
+    /// The time since which this node has been damaged.
     waits_since: Option<Instant>,
+    /// Whether the damage includes read errors, which may be transient.
+    may_pass: bool,
     pub(in crate::node) reindex: Reindex,
 }
 
@@ -90,9 +92,10 @@ impl TableRepair {
         let current = self.task.as_ref().map(|job| job.suspect.table);
         let under_way = suspects.iter().find(|suspect| Some(suspect.table) == current);
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
-        let may_pass = replica.store.engine.may_pass(ctx.disk);
-        self.waits_since = may_pass.then(|| self.waits_since.unwrap_or(ctx.now.mono));
-        if self.is_patient(ctx) && relies_on_newcomers(&suspect, ctx.me(), placement) {
+        self.may_pass = replica.store.engine.may_pass(ctx.disk);
+        self.waits_since.get_or_insert(ctx.now.mono);
+        let is_patient = self.is_patient(ctx);
+        if is_patient && self.may_pass && relies_on_newcomers(&suspect, ctx.me(), placement) {
             self.task = None;
             return ctx.fact(Fact::DamageRemains);
         }
@@ -100,7 +103,10 @@ impl TableRepair {
             Some(job) if job.suspect == suspect && job.is_under(placement) => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
-                if job.refetch.found().is_some() && !job.is_answered(ctx.me(), placement) {
+                let is_awaited = || is_patient && self.may_pass && job.may_hold_last_copy(ctx);
+                if job.refetch.found().is_some()
+                    && (!job.is_answered(ctx.me(), placement, is_patient) || is_awaited())
+                {
                     self.task = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);
                 }
@@ -117,7 +123,7 @@ impl TableRepair {
         }
     }
 
-    /// Returns whether this node still expects its read errors to pass.
+    /// Returns whether this node still expects any read errors to pass.
     fn is_patient(&self, ctx: &Context) -> bool {
         self.waits_since.is_some_and(|since| ctx.now.mono.since(since) < READ_ERRORS_PASS)
     }
@@ -170,14 +176,14 @@ impl TableRepair {
         {
             return;
         }
-        if is_patient && job.may_hold_last_copy(ctx) {
+        if is_patient && self.may_pass && job.may_hold_last_copy(ctx) {
             return;
         }
         let durable = replica.store.engine.durable();
         if job.fenced.is_some_and(|fenced| fenced > durable) {
             return; // Encoding the entries is slow, so it is skipped until the fence is durable.
         }
-        let Some(entries) = job.entries(ctx) else { return };
+        let Some(entries) = job.entries(is_patient, ctx) else { return };
         let prepare = || {
             self.reindex.prepare(&job.suspect.ranges, &entries, &mut replica.store, ctx.disk);
             fence::raise(&mut replica.store, ctx)
@@ -276,12 +282,12 @@ impl TableRepairTask {
 
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
     /// replica has sent its data for that position or reported the data as permanently lost.
-    fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
+    fn is_answered(&self, me: NodeId, placement: &Placement, is_patient: bool) -> bool {
         let mut slots = self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot));
         slots.all(|slot| {
             // A replica that has just gained the slot reports no damage, although it may have no data yet.
             let (new, old): (Vec<_>, Vec<_>) =
-                sources(slot, me, placement).partition(|&node| placement.gains(node, slot));
+                sources(slot, me, placement).partition(|&node| is_patient && placement.gains(node, slot));
             self.refetch.is_known(slot, if old.is_empty() { &new } else { &old })
         })
     }
@@ -311,12 +317,12 @@ impl TableRepairTask {
     }
 
     /// Returns the replacements for the damaged entries, or `None` if the repair cannot be completed yet.
-    fn entries(&self, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
+    fn entries(&self, is_patient: bool, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
         let found = self.refetch.found()?;
         let placement = ctx.placement?;
         // Taken together, the replicas may hold more versions of a key than the limit allows. No replica accepts such a
         // set of versions until a client has reconciled them, so the repair cannot be completed yet.
-        if !self.is_answered(ctx.me(), placement) || !found.values().all(Siblings::is_valid) {
+        if !self.is_answered(ctx.me(), placement, is_patient) || !found.values().all(Siblings::is_valid) {
             return None;
         }
         let entries = found.iter().map(|(key, siblings)| keyspace::entry(key, siblings));

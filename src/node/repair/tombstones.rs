@@ -155,6 +155,10 @@ impl Sweep {
             return Some(newest);
         }
         let has_ended = self.removes >= series && self.next.is_none();
+        if has_ended && replica.completeness.is_in_doubt(replica.store.floor.series()) {
+            // Only a sweep extends the floor to the slots in doubt.
+            return Some(series + 1);
+        }
         if !has_ended || replica.store.is_all_swept {
             return None;
         }
@@ -325,7 +329,7 @@ impl Sweep {
             }
             // If the floor cannot be recorded now, the next round retries.
             _ => {
-                let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
+                let floor = Floor::new(series, replica.completeness.complete_slots(series, ctx));
                 let position = floor.record(&mut replica.store.engine, ctx.disk);
                 self.recorded = position.ok().map(|position| (floor, position));
             }

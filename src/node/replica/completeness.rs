@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::node::context::Context;
 use crate::node::identity::{Identity, Loss};
 use crate::node::replica::keyspace;
-use crate::node::replica::store::Store;
+use crate::node::replica::store::{Store, StoreError};
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
@@ -29,6 +29,16 @@ pub struct Completeness {
     recorded: Position,
     /// The newest layout for which this node has received all its slots. A later layout may void parts of `received`.
     whole: LayoutId,
+    unproven: Unproven,
+}
+
+/// The slots that this node has received while a source was damaged. The node may lack some of their keys. If the
+/// damage is transient, a floor would declare those keys deleted.
+#[derive(Clone, Debug, Default, Hash, Encode, Decode)]
+struct Unproven {
+    slots: SlotSet,
+    /// This node's series at the latest addition. The sweep of any later series has compared the slots since.
+    series: u32,
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
@@ -57,12 +67,35 @@ impl Completeness {
             received: note.map(|note| note.received).unwrap_or_default(),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).unwrap_or_default(),
+            unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_default(),
         }
     }
 
-    /// Returns whether this node has received all its slots for the given layout or a later one.
-    pub fn was_whole(&self, layout: LayoutId) -> bool {
-        self.whole.founding == layout.founding && self.whole.version >= layout.version
+    /// Returns the newest layout for which this node has received all its slots.
+    pub fn whole(&self) -> LayoutId {
+        self.whole
+    }
+
+    /// Withholds the floor from `slots` until the next sweep, because a source has reported damage in them.
+    pub fn doubt(&mut self, slots: &[Slot], store: &mut Store, ctx: &mut Context) -> Result<(), StoreError> {
+        let mut next = Unproven { series: ctx.identity.series, ..self.unproven.clone() };
+        if !self.is_in_doubt(store.floor.series()) {
+            next.slots = SlotSet::default();
+        }
+        slots.iter().for_each(|&slot| next.slots.insert(slot));
+        store.write(keyspace::UNPROVEN, &next, ctx.disk)?;
+        self.unproven = next;
+        Ok(())
+    }
+
+    /// Returns whether a floor at `series` has to leave out any slots.
+    pub fn is_in_doubt(&self, series: u32) -> bool {
+        series <= self.unproven.series && !self.unproven.slots.is_empty()
+    }
+
+    /// Returns whether a floor at `series` may cover `slot`, once the slot is complete.
+    pub fn is_proven(&self, slot: Slot, series: u32) -> bool {
+        series > self.unproven.series || !self.unproven.slots.contains(slot)
     }
 
     /// Returns whether the node may serve reads for a slot.
@@ -76,15 +109,17 @@ impl Completeness {
         self.is_readable(slot, ctx.identity) && (!is_gained || self.received.contains(slot))
     }
 
-    /// Returns the slots that this node replicates and whose data is complete.
-    pub fn complete_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
+    /// Returns the slots that a floor at `series` may cover: those that this node replicates and holds in full.
+    pub fn complete_slots(&self, series: u32, ctx: &Context) -> impl Iterator<Item = Slot> {
         let runs = ctx
             .placement
             // A forced layout can reassign slots to a lost node after the node has deleted their data.
             .filter(|placement| !placement.layout().is_lost(ctx.me()))
             .into_iter()
             .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
-        runs.flatten().map(Slot).filter(|&slot| self.is_complete(slot, ctx))
+        runs.flatten()
+            .map(Slot)
+            .filter(move |&slot| self.is_complete(slot, ctx) && self.is_proven(slot, series))
     }
 
     /// Returns the slots whose data this node has received from other replicas.

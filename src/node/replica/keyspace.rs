@@ -38,8 +38,11 @@ pub const SENT: &[u8] = &[NOTE, b's', b'e', b'n', b't'];
 /// The engine key of the note naming the newest layout for which this node has received all its slots.
 pub const WHOLE: &[u8] = &[NOTE, b'w', b'h', b'o', b'l', b'e'];
 
+/// The engine key of the note listing the slots that the floor must not cover yet.
+pub const UNPROVEN: &[u8] = &[NOTE, b'u', b'n', b'p', b'r', b'o', b'v', b'e', b'n'];
+
 /// The engine keys of the notes that no other replica can restore.
-pub const IRREPLACEABLE: [&[u8]; 4] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE];
+pub const IRREPLACEABLE: [&[u8]; 5] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN];
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 

@@ -140,12 +140,6 @@ pub fn forget_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(),
     Ok(())
 }
 
-/// Records the [`swept_series`] before this node gives up its floor.
-pub fn keep_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
-    let series = swept_series(store, disk)?;
-    store.write(keyspace::SWEPT_SERIES, &series, disk).map(drop)
-}
-
 /// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot always adopt this series as
 /// its floor, because a floor also asserts that the node has all older writes.
 pub fn inherit_swept(series: u32, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
