@@ -111,10 +111,12 @@ fn has_missed_transfer(
     let owned = after.runs().filter(|run| after.owns(me, Slot(run.start))).flatten().map(Slot);
     let mut missing =
         owned.filter(|&slot| !after.gains(me, slot) && (was_alone || is_missing(slot))).peekable();
-    if missing.peek().is_none() {
+    // An overlapping change may have voided the record of slots that this node had received in full.
+    let was_whole =
+        completeness.whole().founding == before.id().founding && completeness.whole().version >= oldest;
+    if was_whole || missing.peek().is_none() {
         return false;
     }
-    // An overlapping change may have voided the record of slots that this node had received in full.
     let is_whole =
         |layout: &&Layout| LayoutId { version: layout.version, ..before.id() } == completeness.whole();
     let whole = before.history().layouts().iter().find(is_whole).map(Placement::of);
