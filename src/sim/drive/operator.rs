@@ -41,6 +41,11 @@ pub fn act(world: &mut World, index: usize) {
 /// member.
 fn change(world: &mut World, index: usize, leaver: Option<usize>, n: Option<u8>) {
     let Some(by) = members(world).find(|&by| leaver != Some(by)) else { return world.repeat_order(index) };
+    // A new order would replace a pending order to force a layout.
+    if world.scenario().forces_takeovers() && world.hosts()[by].node.as_ref().and_then(Core::force).is_some()
+    {
+        return world.repeat_order(index);
+    }
     let orders = edits(world, by, &[], leaver.as_slice(), n);
     // An order is lost if its recipient leaves or the recipient's cluster yields to another cluster. A different node
     // may also apply an earlier order after this one. The operator therefore checks the result repeatedly once all
