@@ -27,7 +27,7 @@ pub struct Entry {
 pub enum Replaced {
     Nothing,
     /// The versions that the client's context covers. They are the same on every coordinator. The payload is a checksum
-    /// of the context.
+    /// of the context, or zero for an `EXPIRE` that found no key.
     Seen(u64),
     /// All versions that the coordinator had stored at the time.
     Held,

@@ -12,8 +12,8 @@ use crate::base::id::NodeId;
 /// The number of members that watch each node. A node can be declared down only if at least two of these members are
 /// up.
 pub const WATCHED: usize = 8;
-/// In each direction on the ring, a node watches members that are down only within this distance. This bounds the cost
-/// of a round even if almost all members are down.
+/// In each direction on the ring, a node watches members that are down, and looks past those that it suspects, only
+/// within this distance. This bounds the cost of a round even if almost all members are down.
 const DOWN_DISTANCE_MAX: usize = 64;
 const PLACE_SEED: u64 = 0x7761_7463_6865_7231;
 

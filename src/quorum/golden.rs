@@ -56,6 +56,7 @@ n=5 w=each-quorum  | fail a=wait, fail b=impossible               | acks=0 missi
 ";
 
 /// `keep x c` queries x for the hints that it keeps for c. `seat x c` asks x to stand in for c.
+/// `promote c` marks c as a new replica that keeps hints.
 const READS: &str = "
 n=1 r=1 | answer a=met                                            | complete
 n=1 r=1 | fail a=impossible, answer a=met                         | complete

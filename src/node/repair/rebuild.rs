@@ -27,7 +27,8 @@
 //!
 //! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
 //! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
-//! wait for data that other replicas cannot send because their own disks are damaged or lost.
+//! wait for data that other replicas cannot send because their own disks are damaged or lost. Its floor leaves out such
+//! slots until the next sweep.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
 

@@ -169,7 +169,8 @@ pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
     /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas. A strict query
-    /// for a `quorum` also goes to the replicas that have been silent, because it cannot do without them.
+    /// for a `quorum` also goes to the replicas that have been silent, because it cannot do without them. So does a
+    /// sloppy one if all replicas have been silent.
     pub fn ask(
         &mut self,
         asker: Asker,

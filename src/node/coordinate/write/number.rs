@@ -134,7 +134,8 @@ pub fn number_hints(
 }
 
 /// Assigns a second dot to the plain write `first` and stores the write again, because nodes have reported versions
-/// that the first dot does not cover. Returns `None` if the value of `first` has since been overwritten on this node.
+/// that the first dot does not cover. Returns `None` if another plain write has since replaced `first` on this node, or
+/// an edit has replaced its value. A delete is repeated even after an edit.
 ///
 /// The stamp stays the same, because a client may already have read and overwritten the value without seeing the second
 /// dot. In that case, the old and new values become siblings, and the client's value must have the later stamp. (A
