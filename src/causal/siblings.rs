@@ -217,6 +217,12 @@ impl<V: Value> SiblingsOf<V> {
         dots.any(|dot| (dot.actor.node == node || self.accepted.is_some()) && dot.series() < series)
     }
 
+    /// Returns whether a floor at `series` would cover a version, a part or the whole clock.
+    pub fn has_data_before(&self, series: u32) -> bool {
+        let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
+        dots.any(|dot| dot.series() < series) || !self.is_empty() && self.clock.is_before(series)
+    }
+
     /// Forgets the requests that `node` coordinated in series below `series`.
     pub fn forget_requests(&mut self, node: NodeId, series: u32) {
         self.done.retain(|dot| dot.actor.node != node || dot.series() >= series);
@@ -444,8 +450,21 @@ impl Siblings {
     /// Counter parts are kept because each holds its actor's running total. An increment that was applied twice is
     /// detected by its request ID ([`counter`](crate::causal::types::counter)).
     fn drop_replaced(&mut self) {
-        let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot);
-        let mut doomed = self.done.doomed(|dot| self.clock.covers(dot) && !stands(dot));
+        self.drop_attempts(self.done.doomed(|dot| self.is_replaced(dot)));
+    }
+
+    /// Drops the results of the requests for which `other` has replaced another attempt.
+    pub fn drop_retried(&mut self, other: &Siblings) {
+        let mut done = self.done.clone();
+        done.merge(&other.done);
+        self.drop_attempts(done.doomed(|dot| other.is_replaced(dot) && !self.clock.covers(dot)));
+    }
+
+    fn is_replaced(&self, dot: Dot) -> bool {
+        self.clock.covers(dot) && !self.holds(dot) && !holds(&self.parts, dot)
+    }
+
+    fn drop_attempts(&mut self, mut doomed: Vec<Dot>) {
         if doomed.is_empty() {
             return;
         }

@@ -343,10 +343,11 @@ impl ClusterView {
     pub fn beat(&mut self, now: Instant) -> Vec<Change> {
         let since = now.since(self.last_beat);
         let paused = since > self.every.saturating_mul(3);
+        let late = since > self.every.saturating_mul(3).divided(2);
         self.last_beat = now;
         self.me.heartbeat += 1;
         self.health.note(Symptoms {
-            late: since > self.every.saturating_mul(3).divided(2),
+            late,
             deaf: !self.heard && self.members.len() - self.down.len() > 1,
             accused: self.accused,
         });
@@ -354,7 +355,7 @@ impl ClusterView {
         self.choose_watched(now);
         let mut changes: Vec<Change> = paused.then_some(Change::Paused).into_iter().collect();
         for node in self.watched.clone() {
-            changes.extend(self.look_at(node, paused, now));
+            changes.extend(self.look_at(node, (late, paused), now));
         }
         let (ttl, count) = (self.patience().saturating_mul(2), self.count());
         for (&node, charges) in &mut self.charges {
@@ -400,7 +401,7 @@ impl ClusterView {
         }
     }
 
-    fn look_at(&mut self, node: NodeId, paused: bool, now: Instant) -> Option<Change> {
+    fn look_at(&mut self, node: NodeId, (late, paused): (bool, bool), now: Instant) -> Option<Change> {
         let (patience, me) = (self.patience(), self.me.card.node);
         let index = self.members.index_of(node).expect("watched nodes are members");
         let member = &mut self.members[index];
@@ -414,7 +415,8 @@ impl ClusterView {
             return None;
         }
         let last = (member.card.generation, member.heartbeat);
-        if silent <= self.health.stretch(patience) {
+        // The heartbeats may be waiting in the queue of a node that is late, and a sole observer convicts alone.
+        if silent <= self.health.stretch(patience) || late && self.count() <= ONE_CONVICTS {
             return (!before).then_some(Change::Withheld(node));
         }
         if self.charges.entry(node).or_default().hear(me, last, now) {

@@ -53,6 +53,8 @@ facts! {
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
     /// discard the data.
     SweptReturned = "swept_returned",
+/// A transfer dropped stale data because a source proved that the key had been deleted and swept.
+SweptDropped = "swept_dropped",
     /// A node refused a write from a former member, because a sweep had proceeded without that member.
     LeftOutRefused = "left_out_refused",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
@@ -127,6 +129,10 @@ facts! {
     GenerationRaised = "generation_raised",
     /// A member or a layout proved that a node's disk lacks writes that were once durable on it.
     OldCopyNoticed = "old_copy_noticed",
+/// A node could not read the record of the slots that it had received, so it compared all its data again.
+ReceiptUnreadable = "receipt_unreadable",
+/// The rebuild of a lost disk has to wait for some slots, because a source has met read errors in them.
+RebuildPostponed = "rebuild_postponed",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",
     /// A node recovered all its data from the other replicas after its disk had been lost or replaced with an old copy.

@@ -7,7 +7,7 @@ use crate::base::time::Instant;
 use crate::disk::DiskError;
 use crate::member::gossip::Standing;
 use crate::node::cluster::decide::Messages;
-use crate::node::cluster::decision::Decision;
+use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::cluster::{Adopted, Cluster};
 use crate::node::context::Shared;
 use crate::node::fact::Fact;
@@ -17,6 +17,7 @@ use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
+use crate::quorum::ballot::Ask;
 use crate::ring::history::History;
 use crate::ring::layout::{Layout, LayoutId};
 use crate::ring::placement::Placement;
@@ -42,12 +43,7 @@ pub fn adopt(
         // other nodes would treat those writes as deleted.
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
-    if before.is_none() && history.newest().member(shared.identity.node).is_some() && env.disk.responds() {
-        // A layout does not contain addresses. If a crash erased the description of a member that this node has only
-        // just met, the node could never recognise that member's replacement.
-        cluster.remember_members(&mut at.replica.store, env.disk);
-        at.replica.store.engine.sync_now(env.disk).ok();
-    }
+    remember_newcomers(history.newest(), shared, cluster, at, env);
     if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
         if at.dissolve(&history.newest().strong, ctx).is_err() {
@@ -58,7 +54,8 @@ pub fn adopt(
     if before.as_ref().is_some_and(|before| has_missed_transfer(before, history, shared, cluster, at, env)) {
         // The loss must be on disk before the layout is. Otherwise, the floor would extend to slots that this node has
         // never received, and repair would delete their keys from the other replicas.
-        env.out.facts.push(Fact::OldCopyNoticed);
+        let is_certain = at.replica.completeness.whole().is_some();
+        env.out.facts.push(if is_certain { Fact::OldCopyNoticed } else { Fact::ReceiptUnreadable });
         life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
     }
     match cluster.adopt(history, &shared.identity, env)? {
@@ -87,8 +84,26 @@ pub fn adopt(
     Ok(())
 }
 
+/// Makes the members' descriptions durable if `next` admits a node. A layout does not contain addresses. If a crash
+/// erased the description of a member that this node has only just met, the node could never recognise that member's
+/// replacement.
+fn remember_newcomers(
+    next: &Layout,
+    shared: &Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) {
+    let is_new = |node| cluster.placement().is_none_or(|placement| placement.member(node).is_none());
+    let admits = next.id().is_newer_than(cluster.layout()) && next.nodes().any(is_new);
+    if admits && next.member(shared.identity.node).is_some() && env.disk.responds() {
+        cluster.remember_members(&mut at.replica.store, env.disk);
+        at.replica.store.engine.sync_now(env.disk).ok();
+    }
+}
+
 /// Returns whether `history` shows that this node has completed a layout change that its disk knows nothing of. The
-/// disk must then be an old copy.
+/// disk must then be an old copy, unless its record of the transfer is unreadable.
 fn has_missed_transfer(
     before: &Placement,
     history: &History,
@@ -112,13 +127,12 @@ fn has_missed_transfer(
     let mut missing =
         owned.filter(|&slot| !after.gains(me, slot) && (was_alone || is_missing(slot))).peekable();
     // An overlapping change may have voided the record of slots that this node had received in full.
-    let was_whole =
-        completeness.whole().founding == before.id().founding && completeness.whole().version >= oldest;
+    let whole = completeness.whole().unwrap_or_default();
+    let was_whole = whole.founding == before.id().founding && whole.version >= oldest;
     if was_whole || missing.peek().is_none() {
         return false;
     }
-    let is_whole =
-        |layout: &&Layout| LayoutId { version: layout.version, ..before.id() } == completeness.whole();
+    let is_whole = |layout: &&Layout| LayoutId { version: layout.version, ..before.id() } == whole;
     let whole = before.history().layouts().iter().find(is_whole).map(Placement::of);
     was_alone || missing.any(|slot| !whole.as_ref().is_some_and(|whole| whole.owns(me, slot)))
 }
@@ -175,6 +189,9 @@ pub fn on_decision(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
+    if let DecisionStep::Ask(Ask::Accept(next)) = &decision.step {
+        remember_newcomers(next, shared, cluster, at, env);
+    }
     let (decided, mut messages) =
         cluster.on_decision(from, decision, &shared.identity, &mut shared.rng, env)?;
     if let Some(history) = decided {

@@ -55,7 +55,9 @@ impl Mechanisms {
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
         }
         observe(sender, &message, ctx);
-        if let Some(message) = left_out::screen(from, message, self.repair.sweep.progress(), ctx) {
+        if let Some(message) =
+            left_out::screen(from, message, self.repair.sweep.progress(), &mut self.replica.store, ctx)
+        {
             self.dispatch(sender, message, ctx);
         }
     }

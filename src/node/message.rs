@@ -20,6 +20,7 @@ use crate::node::request::{Command, Outcome, Request};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::repair::exchange::Exchange;
+use crate::repair::page_floor::FLOORS_SINCE;
 use crate::ring::history::History;
 
 /// The operation ID for messages that need no reply.
@@ -149,6 +150,9 @@ impl Message {
         match self {
             Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
             Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
+            Message::Exchange(page) => {
+                matches!(**page, Exchange::TransferredWithFloor { .. }).then_some(FLOORS_SINCE)
+            }
             _ => None,
         }
     }

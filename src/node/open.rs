@@ -66,7 +66,6 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         duplicates,
     };
     at.repair.table.reindex = Reindex::open(&mut at.replica.store, env.disk);
-    at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
         // The node gossips immediately to confirm with the other members that its disk is not an old copy.

@@ -31,9 +31,6 @@ use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::quorum::need::{Need, Replicas};
 
-/// The first version in which `is_vote` can be false for an empty state.
-pub const VOUCHES_SINCE: u8 = 20;
-
 /// A request to one of a register's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum RegisterAsk {

@@ -32,6 +32,7 @@ use crate::causal::dot::SERIES_MAX;
 use crate::causal::siblings::Siblings;
 use crate::repair::merkle::{Forest, GROUPS, LEAVES, slots_of};
 use crate::repair::page::{KEYS_MAX, Page, Span};
+use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
 use crate::ring::token::slot_of;
@@ -72,6 +73,8 @@ pub enum Exchange {
     /// Requests the leaves of more slots. A node sends this request once it has answered a `Leaves` message with its
     /// keys. `last` is the final slot in that `Leaves` message. `is_strained` asks the recipient to back off first.
     Compared { last: Slot, is_strained: bool },
+    /// Like `Transferred`, but also shows which of the missing keys have been deleted.
+    TransferredWithFloor { layout: u64, page: TransferPage, floor: PageFloor },
 }
 
 /// A page of a transfer, and the state of the replica that sent it.
@@ -83,6 +86,12 @@ pub struct TransferPage {
     pub swept: u32,
     /// Whether client latency on the sender is much higher than it was before the transfer.
     pub is_strained: bool,
+}
+
+impl TransferPage {
+    fn is_well_formed(&self) -> bool {
+        self.content.is_well_formed() && self.swept <= SERIES_MAX
+    }
 }
 
 /// A storage operation that the node must perform in response to a message.
@@ -105,7 +114,7 @@ pub enum Action {
     /// Send the peer a page of data from its missing slots.
     Supply { pass: OpId, part: Part, wanted: Wanted },
     /// Store a page of a transfer.
-    Receive(TransferPage),
+    Receive(TransferPage, PageFloor),
     /// Save the peer's roots for the differing slots that did not fit in the message. [`next_leaves`] uses these roots
     /// later.
     Postpone(Vec<(Slot, u64)>),
@@ -165,6 +174,7 @@ pub fn respond(
         | Exchange::Agreed { layout: theirs, .. }
         | Exchange::Transfer { layout: theirs, .. }
         | Exchange::Transferred { layout: theirs, .. }
+        | Exchange::TransferredWithFloor { layout: theirs, .. }
             if theirs != layout =>
         {
             return Err(Refused::OtherLayout { theirs });
@@ -198,7 +208,12 @@ pub fn respond(
         Exchange::Transfer { pass, part, wanted, .. } => {
             response.actions.push(Action::Supply { pass, part, wanted });
         }
-        Exchange::Transferred { page, .. } => response.actions.push(Action::Receive(page)),
+        Exchange::Transferred { page, .. } => {
+            response.actions.push(Action::Receive(page, PageFloor::default()))
+        }
+        Exchange::TransferredWithFloor { page, floor, .. } => {
+            response.actions.push(Action::Receive(page, floor))
+        }
         Exchange::Census { series, hashes, .. } => {
             let equal = hashes.iter().filter(|&&(group, hash)| forest.group(group, shared) == Some(hash));
             let groups = equal.fold(0, |groups, &(group, _)| groups | 1 << group);
@@ -257,9 +272,16 @@ impl Exchange {
     /// Returns the stored data in a page, or nothing for any other message.
     pub fn entries(&self) -> &[(Bytes, Arc<Siblings>)] {
         match self {
-            Exchange::Content { content, .. }
-            | Exchange::Transferred { page: TransferPage { content, .. }, .. } => &content.entries,
-            _ => &[],
+            Exchange::Content { content, .. } => &content.entries,
+            _ => self.transferred().map_or(&[], |page| &page.content.entries),
+        }
+    }
+
+    /// Returns the page of a transfer, or `None` for any other message.
+    pub fn transferred(&self) -> Option<&TransferPage> {
+        match self {
+            Exchange::Transferred { page, .. } | Exchange::TransferredWithFloor { page, .. } => Some(page),
+            _ => None,
         }
     }
 
@@ -309,7 +331,10 @@ impl Exchange {
             Exchange::Transfer { part, wanted, .. } => {
                 part.is_well_formed() && wanted.is_well_formed(part.from.0)
             }
-            Exchange::Transferred { page, .. } => page.content.is_well_formed() && page.swept <= SERIES_MAX,
+            Exchange::Transferred { page, .. } => page.is_well_formed(),
+            Exchange::TransferredWithFloor { page, floor, .. } => {
+                page.is_well_formed() && floor.is_well_formed()
+            }
         }
     }
 }

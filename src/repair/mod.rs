@@ -6,5 +6,6 @@ pub mod exchange;
 pub mod hint;
 pub mod merkle;
 pub mod page;
+pub mod page_floor;
 pub mod refetch;
 pub mod wanted;

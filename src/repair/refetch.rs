@@ -61,6 +61,11 @@ pub struct Content {
 }
 
 impl Part {
+    /// Returns the part from `from` to the end of its slot.
+    pub fn rest_of_slot(from: Place) -> Part {
+        Part { to: (Slot(from.0.0 + 1), Bytes::default()), from }
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         let place = (slot_of(key), key);
         (self.from.0, &*self.from.1) <= place && place < (self.to.0, &*self.to.1)
@@ -76,7 +81,8 @@ impl Part {
         self.range().contains(&slot.0)
     }
 
-    fn range(&self) -> core::ops::Range<u16> {
+    /// Returns the numbers of the slots that the part overlaps.
+    pub fn range(&self) -> core::ops::Range<u16> {
         self.from.0.0..self.to.0.0 + u16::from(!self.to.1.is_empty())
     }
 
@@ -120,8 +126,15 @@ impl Content {
         });
         let Some(end) = self.unknown.get(max).map(|part| part.from.clone()) else { return };
         self.unknown.truncate(max);
-        self.entries.retain(|(key, _)| (slot_of(key), key) < (end.0, &end.1));
-        self.next = Some(end);
+        self.end_at(end);
+    }
+
+    /// Leaves the keys from `end` onwards to the next page.
+    pub fn end_at(&mut self, end: Place) {
+        if end < self.covered().to {
+            self.entries.retain(|(key, _)| (slot_of(key), key) < (end.0, &end.1));
+            self.next = Some(end);
+        }
     }
 
     /// Returns whether a correct peer could have sent this page.
@@ -216,6 +229,12 @@ impl Refetch {
     /// Returns whether `node` has reported damage in `slot`.
     pub fn is_damaged(&self, node: NodeId, slot: Slot) -> bool {
         self.damaged.iter().any(|(of, part)| *of == node && part.touches(slot))
+    }
+
+    /// Returns the slots whose progress or damage may differ from that of the preceding slot, in no particular order.
+    pub fn borders(&self) -> impl Iterator<Item = u16> {
+        let parts = self.parts.iter().chain(self.damaged.iter().map(|(_, part)| part)).map(Part::range);
+        parts.flat_map(|slots| [slots.start, slots.end]).chain(self.open.values().map(|told| told.from.0.0))
     }
 
     /// Returns the next part to request from `node`, or `None` if the node has finished sending or the refetch has

@@ -24,7 +24,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::limits::SLOTS;
+use crate::base::limits::{PerReplica, SLOTS};
 use crate::ring::layout::{Layout, Member};
 use crate::ring::token::{Token, node_tokens, slot_token, slots_up_to};
 
@@ -144,12 +144,11 @@ fn choose(
     (zones, hosts): (&[u32], &[u32]),
     zone_count: usize,
     width: usize,
-) -> Vec<u32> {
+) -> PerReplica<u32> {
     let host_of = |member: u32| hosts[member as usize];
     let zone_of = |member: u32| zones[member as usize];
     let zones_wanted = width.min(zone_count);
-    let mut chosen: Vec<u32> = Vec::with_capacity(width);
-    let mut sharing: Vec<u32> = Vec::new();
+    let (mut chosen, mut sharing) = (PerReplica::new(), PerReplica::new());
     for member in walk {
         if chosen.len() == zones_wanted && chosen.len() + sharing.len() >= width {
             break;

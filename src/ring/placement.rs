@@ -27,6 +27,7 @@ use crate::base::limits::{Mask, PerReplica, SLOTS};
 use crate::ring::history::{History, LIVE_MAX};
 use crate::ring::layout::{Layout, LayoutId, Member};
 use crate::ring::owners::Owners;
+use crate::ring::slots::SlotSet;
 
 struct Table {
     history: History,
@@ -37,6 +38,8 @@ struct Table {
     runs: Vec<SlotRun>,
     /// The index of each slot's run. Empty unless the layout is changing.
     run_of: Vec<u16>,
+    /// The slots that each node replicates.
+    owned: BTreeMap<NodeId, SlotSet>,
     /// All ordered pairs of members that are replicas of the same slot.
     partners: BTreeSet<(NodeId, NodeId)>,
     /// The nodes that must fetch slots before the older layouts can be retired, and how many slots each must fetch.
@@ -83,8 +86,10 @@ impl Placement {
         let owners: Vec<_> =
             owners.map(|layout| find(layout).unwrap_or_else(|| Arc::new(Owners::of(layout)))).collect();
         let (runs, mut partners, mut fetchers) = (SlotRun::all(&owners)?, BTreeSet::new(), BTreeMap::new());
+        let mut owned = BTreeMap::<NodeId, SlotSet>::new();
         for run in &runs {
             let all = run.replicas(&owners);
+            all.iter().for_each(|&node| owned.entry(node).or_default().insert_run(run.slots.clone()));
             let pairs = all.iter().flat_map(|&one| all.iter().map(move |&other| (one, other)));
             partners.extend(pairs.filter(|(one, other)| one != other));
             for node in run.moved.iter().flat_map(|moved| moved.nodes_in(moved.fetching)) {
@@ -95,7 +100,7 @@ impl Placement {
         for (index, run) in (0..).zip(&runs).filter(|_| history.is_changing()) {
             run_of.resize(run.slots.end.into(), index);
         }
-        let table = Table { history: history.clone(), owners, runs, run_of, partners, fetchers };
+        let table = Table { history: history.clone(), owners, runs, run_of, owned, partners, fetchers };
         Some(Placement(Arc::new(table)))
     }
 
@@ -149,6 +154,12 @@ impl Placement {
     /// Returns whether `node` is a replica of `slot` under any layout in force.
     pub fn owns(&self, node: NodeId, slot: Slot) -> bool {
         self.replicas(slot).contains(&node)
+    }
+
+    /// Returns a predicate for the slots that both nodes [own](Placement::owns). A comparison tests thousands of slots.
+    pub fn shared(&self, one: NodeId, other: NodeId) -> impl Fn(Slot) -> bool {
+        let sets = self.0.owned.get(&one).zip(self.0.owned.get(&other));
+        move |slot| sets.is_some_and(|(one, other)| one.contains(slot) && other.contains(slot))
     }
 
     /// Returns whether `node` is a replica of `slot` under the newest layout.

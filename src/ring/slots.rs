@@ -1,5 +1,7 @@
 //! [`SlotSet`]: a set of slots, stored as a bitmap.
 
+use core::ops::Range;
+
 use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
@@ -17,6 +19,17 @@ impl SlotSet {
         assert!(slot.0 < SLOTS, "no such slot");
         self.0.resize(usize::from(SLOTS / WORD), 0);
         self.0[usize::from(slot.0 / WORD)] |= 1 << (slot.0 % WORD);
+    }
+
+    /// Inserts a run of slots, a word at a time.
+    pub fn insert_run(&mut self, mut run: Range<u16>) {
+        assert!(run.end <= SLOTS, "no such slot");
+        while !run.is_empty() {
+            self.0.resize(usize::from(SLOTS / WORD), 0);
+            let count = (run.end - run.start).min(WORD - run.start % WORD);
+            self.0[usize::from(run.start / WORD)] |= u64::MAX >> (WORD - count) << (run.start % WORD);
+            run.start += count;
+        }
     }
 
     pub fn remove(&mut self, slot: Slot) {
@@ -62,6 +75,16 @@ impl SlotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_inserts_exactly_its_slots() {
+        for run in [5..5, 0..1, 63..65, 64..128, 70..1000, 0..SLOTS] {
+            let [mut at_once, mut singly] = <[SlotSet; 2]>::default();
+            run.clone().for_each(|slot| singly.insert(Slot(slot)));
+            at_once.insert_run(run);
+            assert_eq!(at_once, singly);
+        }
+    }
 
     #[test]
     fn a_set_contains_exactly_the_inserted_slots() {

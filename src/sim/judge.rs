@@ -78,7 +78,7 @@ use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::{Host, host_of};
 use crate::sim::world::observation::Observation;
-use crate::sim::world::operation::Operation;
+use crate::sim::world::operation::{End, Operation};
 use crate::storage::Position;
 
 /// A judge that follows a single world, event by event.
@@ -175,7 +175,9 @@ impl Judge {
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
             && (!is_alone || scenario.unrestricted && !is_damage)
             && (majority == Majority::Kept || is_forcible)
-            && !ghost::loses_layout(world, *host, disk);
+            // The loss of a single disk must be survivable, even that of a founder that has decided alone.
+&& (is_damage || self.ghost.is_quiet() || !ghost::has_last_vote(world, *host))
+&& !ghost::loses_layout(world, *host, disk);
         if allowed {
             // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
             // earlier.
@@ -185,7 +187,7 @@ impl Judge {
             self.vote_ledger.excuse_keys(&lost.forgotten);
             self.excuse_last_votes(world, *host, disk);
             // A slot that moves before the node notices the loss may never receive the lost writes.
-            let is_curable = restores_next(world) && lost.versions.is_empty() && !scenario.changes_layout();
+            let is_curable = restores_next(world) && lost.versions.is_empty() && !is_moving(world);
             self.ghost.note(harm, lost);
             if is_curable {
                 self.ghost.note_old_copy();
@@ -253,7 +255,10 @@ impl Judge {
                 }
                 &Observation::Copied { to, bytes } => self.changes.note_sent(world, to, bytes),
                 Observation::Gossiped { bytes } => self.cost.gossiped(world, *bytes),
-                Observation::Lost { .. } | Observation::OrderDue { .. } | Observation::Relays { .. } => {}
+                Observation::Lost { .. }
+                | Observation::Reached { .. }
+                | Observation::OrderDue { .. }
+                | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
                     let forgets = !lost.versions.is_empty();
@@ -263,7 +268,7 @@ impl Judge {
                 }
                 Observation::RewriteStarted { host } => self.rewriting(world, *host),
                 Observation::OldCopyNoticed { host } => self.noticed(*host, now),
-                Observation::Reborn { host } => self.ghost.note_reborn(*host, now),
+                Observation::Reborn { host } => self.ghost.note_reborn(*host, now, world.history()),
                 Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
                 Observation::Founded => self.ghost.note_founding(now),
                 Observation::SeriesUsed => self.ghost.note_series_used(),
@@ -284,7 +289,16 @@ impl Judge {
         self.ghost.note_renewal(host);
         if world.has_failed_reads(host) {
             // The disk does not show which blocks have failed, so any write that only this node holds may be lost.
-            let lost = self.ghost.lost(world, Some((host, &SimDisk::new())));
+            let mut lost = self.ghost.lost(world, Some((host, &SimDisk::new())));
+            // One of two replicas has to outwait its errors unless the other vouches for its own data, and the other
+            // must not do so while it lacks a write that both have acknowledged.
+            if world.scenario().replicas() == 2 && !world.scenario().unrestricted && !self.ghost.forgets() {
+                let is_on_both =
+                    |write: &&Operation| matches!(write.result, End::Written { durable: 2.., .. });
+                let both: BTreeSet<_> =
+                    world.history().iter().filter(is_on_both).map(|it| (&it.key, it.dot())).collect();
+                lost.versions.retain(|(key, dot)| !both.contains(&(key, Some(*dot))));
+            }
             if !lost.versions.is_empty() {
                 self.ghost.note(Harm { at: world.now(), node: host, forgets: true }, lost);
             }
@@ -334,6 +348,9 @@ impl Judge {
         self.ghost.steady.follow(world);
         let Some(node) = &world.hosts()[host].node else { return };
         self.cost.adopted(world, node);
+        if node.placement().is_some_and(|placement| placement.history().is_changing()) {
+            self.ghost.note_moving();
+        }
         let (placement, now) = (node.placement(), world.now());
         if let Some(placement) = placement {
             self.ghost.note_abandoned(self.abandoned.adopted(placement.layout(), world));
@@ -538,6 +555,10 @@ impl Judge {
         self.audit.stop();
         self.stable.stop();
     }
+}
+
+fn is_moving(world: &World) -> bool {
+    ghost::newest_placement(world).is_none_or(|placement| placement.history().is_changing())
 }
 
 /// Returns whether the next event replaces a disk with an old copy.

@@ -93,6 +93,8 @@ pub struct Scenario {
     /// The maximum number of events in a run.
     pub events_max: u64,
     pub heal: HealPlan,
+    /// The interval between requests for a page of keys, if there are any.
+    pub list_every: Option<Duration>,
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,

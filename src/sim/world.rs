@@ -18,6 +18,7 @@ pub mod handlers;
 pub mod host;
 pub mod impair;
 pub mod link_sets;
+pub mod lister;
 pub mod network;
 pub mod observation;
 pub mod operation;
@@ -48,6 +49,7 @@ use crate::sim::world::disk::SimDisk;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Effect, Fault, FaultKind};
 use crate::sim::world::host::{Host, host_of};
+use crate::sim::world::lister::Lister;
 use crate::sim::world::network::Network;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
@@ -86,6 +88,7 @@ pub struct World {
     pub(super) network: Network,
     timing: Timing,
     pub(super) clients: Vec<Client>,
+    pub(super) lister: Lister,
     /// The operations of all clients. Copies of a world share this list until one of them adds an operation.
     pub(super) history: Arc<Vec<Operation>>,
     /// The scenario's faults, followed by those drawn from the seed.
@@ -192,6 +195,7 @@ impl World {
             let is_aimed = fault.aim.is_some();
             queue.schedule(fault.at, if is_aimed { Event::Aim { index } } else { Event::Fault { index } });
         }
+        scenario.list_every.into_iter().for_each(|every| queue.schedule(Instant::ZERO + every, Event::List));
         queue.schedule(Instant::ZERO + scenario.duration, Event::Calm);
         World {
             now: Instant::ZERO,
@@ -201,6 +205,7 @@ impl World {
             network,
             timing: scenario.timing.clone(),
             clients,
+            lister: Lister::default(),
             history: Arc::default(),
             effects: vec![Effect::default(); faults.len()],
             faults: faults.into(),
@@ -422,7 +427,7 @@ impl World {
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
             swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
-            scratch: _, has_new_clients: _,
+            lister, scratch: _, has_new_clients: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts
@@ -430,10 +435,11 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 22] = [
+        let named: [(&str, &dyn Part); 23] = [
             ("network", network),
             ("timing", timing),
             ("history", history),
+            ("lister", lister),
             ("facts", facts),
             ("excesses", excesses),
             ("firsts", firsts),

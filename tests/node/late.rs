@@ -108,26 +108,6 @@ fn a_write_has_a_deadline_again_as_soon_as_a_closed_connection_has_been_replaced
     assert!(matches!(last_forward(&table), (to, Message::ForwardUntil(..)) if to == recipient));
 }
 
-#[test]
-fn the_previous_version_receives_no_deadline_and_no_question() {
-    let (mut table, sender, recipient) = cluster();
-    table.old_builds.extend([sender, recipient]);
-    table.advance(Duration::from_secs(10));
-    table.delivered.clear();
-    table.put_to_sleep(recipient);
-    table.ask(sender, put("key", "late"));
-    let (from, message) = table.intercept();
-    assert!(matches!(message, Message::Forward(_)));
-    table.advance(Duration::from_secs(20));
-    table.wake(recipient);
-    // The recipient has rejected the resent copies, and must remember that when the first copy arrives.
-    table.advance(Duration::from_secs(1));
-    table.step(recipient, Input::Peer { from, message });
-    table.advance(Duration::from_secs(10));
-    assert_eq!(table.get(recipient, "key").0, ["first"]);
-    assert!(!table.delivered.iter().any(|(.., message)| matches!(message, Message::DeadlineWanted { .. })));
-}
-
 /// By the time the node resumes, a sweep may have removed the key along with the record of the client's retry.
 #[test]
 fn a_node_that_has_just_resumed_rejects_only_writes_that_have_an_id() {

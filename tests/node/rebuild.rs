@@ -16,7 +16,6 @@ use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::tally::Level;
-use kvsim::repair::exchange::Exchange;
 use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::{Table, at, get, put_with};
@@ -376,5 +375,5 @@ fn an_unsolicited_page_is_ignored() {
 }
 
 fn is_content(message: &Message) -> bool {
-    matches!(message, Message::Exchange(exchange) if matches!(**exchange, Exchange::Transferred { .. }))
+    matches!(message, Message::Exchange(exchange) if exchange.transferred().is_some())
 }

@@ -8,6 +8,7 @@ use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Request};
 use kvsim::repair::exchange::Exchange;
+use kvsim::repair::page_floor::FLOORS_SINCE;
 
 use crate::table::{Table, get};
 
@@ -17,7 +18,9 @@ const NEVER: Duration = Duration::from_secs(1_000_000);
 fn transferred(table: &Table) -> usize {
     let entries = table.delivered.iter().map(|(_, _, message)| match message {
         Message::Exchange(exchange) => match &**exchange {
-            Exchange::Transferred { page, .. } => page.content.entries.len(),
+            Exchange::Transferred { page, .. } | Exchange::TransferredWithFloor { page, .. } => {
+                page.content.entries.len()
+            }
             _ => 0,
         },
         _ => 0,
@@ -54,6 +57,22 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
     keys.retain(|key| table.replicas(key).0.contains(&4));
     assert!(keys.iter().any(|key| table.peek(3, key) != table.peek(1, key)));
     assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
+}
+
+#[test]
+fn only_a_node_of_the_current_version_receives_floors() {
+    for is_old in [false, true] {
+        let mut table = Table::with(3, |config| config.exchange_every = NEVER);
+        table.fill(20, "v");
+        table.old_builds.extend(is_old.then_some(4));
+        table.add(4);
+        table.advance(Duration::from_secs(10));
+        assert!(transferred(&table) > 0);
+        assert_eq!(
+            table.delivered.iter().any(|(.., message)| message.since() == Some(FLOORS_SINCE)),
+            !is_old
+        );
+    }
 }
 
 /// Returns a cluster that has swept the keys `k` and `strong:k`. The cluster runs no more sweeps, so a transfer is the

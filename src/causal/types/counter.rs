@@ -12,7 +12,9 @@
 //! not seen the first attempt. Two actors then apply the same increment. To detect such duplicates, each actor keeps
 //! the request IDs of its most recent increments, and an increment applied by several actors counts towards the value
 //! only once. On its next increment, the actor with the larger identifier subtracts the duplicate from its own total.
-//! Until then, both actors keep the request ID.
+//! Until then, both actors keep the request ID. A concurrent delete records the total that still includes the
+//! duplicate, which would subtract it a second time. The actor therefore keeps its latest *withdrawn* steps, and the
+//! value adds back those that a delete has recorded.
 //!
 //! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so there are still two cases in which a
 //! retried increment can be double-counted. In the first, the original coordinator applies [`RECENT_MAX`] more
@@ -26,6 +28,9 @@ use alloc::vec::Vec;
 use crate::base::id::RequestId;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::part::{Cleared, Counted, PartContent, RECENT_MAX, Step, TOTAL_MAX, TypedPart};
+
+/// The number of withdrawn steps that an actor keeps for deletes that it has not received yet.
+const WITHDRAWN_MAX: usize = 32;
 
 /// A counter, assembled from its parts.
 #[derive(Debug, Default)]
@@ -76,7 +81,11 @@ impl<'a> Counter<'a> {
         let sum: i128 = live.iter().map(|(actor, counted)| counted.total - self.cleared_total(actor)).sum();
         let twice: i128 =
             live.iter().flat_map(|(actor, _)| self.counted_by_others(actor)).map(|s| i128::from(s.by)).sum();
-        let value = (i128::from(base) + sum - twice).clamp(i64::MIN.into(), i64::MAX.into());
+        let returned = live.iter().flat_map(|(actor, counted)| {
+            counted.recent.iter().filter(|step| self.is_subtracted_twice(actor, step))
+        });
+        let returned: i128 = returned.map(|step| i128::from(step.by)).sum();
+        let value = (i128::from(base) + sum - twice + returned).clamp(i64::MIN.into(), i64::MAX.into());
         Some(i64::try_from(value).expect("clamped"))
     }
 
@@ -90,7 +99,9 @@ impl<'a> Counter<'a> {
         }
         let elsewhere = self.counted_by_others(&dot.actor);
         next.total -= elsewhere.iter().map(|step| i128::from(step.by)).sum::<i128>();
-        next.recent.retain(|step| !elsewhere.contains(step));
+        for step in next.recent.iter_mut().filter(|step| elsewhere.contains(step)) {
+            *step = step.withdrawn(dot.counter);
+        }
         next.total += i128::from(by);
         next.recent.extend(id.map(|id| Step { counter: dot.counter, id, by }));
         self.forget(&dot.actor, &mut next.recent);
@@ -119,7 +130,13 @@ impl<'a> Counter<'a> {
     fn steps(&self, actor: &Actor) -> impl Iterator<Item = &Step> {
         let since = self.cleared.get(actor).map_or(0, |cleared| cleared.upto);
         let recent = self.counted.get(actor).map_or(&[][..], |(_, counted)| &counted.recent);
-        recent.iter().filter(move |step| step.counter > since)
+        recent.iter().filter(move |step| step.counter > since && step.withdrawn_at().is_none())
+    }
+
+    /// Returns whether the last delete recorded a total that includes `step`, and the actor withdrew the step later.
+    fn is_subtracted_twice(&self, actor: &Actor, step: &Step) -> bool {
+        let both = step.withdrawn_at().zip(self.cleared.get(actor));
+        both.is_some_and(|(at, cleared)| (step.counter..at).contains(&cleared.upto))
     }
 
     /// Returns the increments by `actor` that were also applied by an actor with a smaller identifier. To avoid
@@ -132,14 +149,17 @@ impl<'a> Counter<'a> {
     }
 
     /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also
-    /// applied, as long as there are at most `2 * RECENT_MAX` IDs in total.
+    /// applied, and the withdrawn steps that affect the value, as long as there are at most `2 * RECENT_MAX` in total.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
         let others = || self.counted.keys().filter(|&other| other != actor);
         let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));
-        let mut surplus = recent.len().saturating_sub(RECENT_MAX);
+        let withdrawn = recent.iter().filter_map(Step::withdrawn_at).count();
+        let mut ids = (recent.len() - withdrawn).saturating_sub(RECENT_MAX);
+        let mut withdrawn = withdrawn.saturating_sub(WITHDRAWN_MAX);
         recent.retain(|step| {
-            let goes = surplus > 0 && !twice(step);
-            surplus -= usize::from(goes);
+            let surplus = if step.withdrawn_at().is_some() { &mut withdrawn } else { &mut ids };
+            let goes = *surplus > 0 && !twice(step) && !self.is_subtracted_twice(actor, step);
+            *surplus -= usize::from(goes);
             !goes
         });
         let beyond = recent.len().saturating_sub(2 * RECENT_MAX);

@@ -63,6 +63,22 @@ pub struct Step {
     pub by: i64,
 }
 
+/// The client number that marks a step as withdrawn. Clients draw their numbers at random, so none has this one. To
+/// builds before version 21, such a step looks like a request that is never retried.
+const WITHDRAWN: u64 = u64::from_be_bytes(*b"withdraw");
+
+impl Step {
+    /// Returns the step as it is kept after the actor's write number `at` has subtracted it from the total again.
+    pub(super) fn withdrawn(self, at: u64) -> Step {
+        Step { id: RequestId { client: WITHDRAWN, number: at }, ..self }
+    }
+
+    /// Returns the counter of the write that has withdrawn the step, if any.
+    pub(super) fn withdrawn_at(&self) -> Option<u64> {
+        (self.id.client == WITHDRAWN).then_some(self.id.number)
+    }
+}
+
 /// The total that an actor had reached when the counter was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Cleared {
@@ -125,7 +141,9 @@ impl TypedPart {
         match &mut next.content {
             PartContent::Counted(counted) if next.dot != self.dot => {
                 for step in &mut counted.recent {
-                    step.counter = change(Dot { counter: step.counter, ..self.dot }).counter;
+                    let changed = |counter| change(Dot { counter, ..self.dot }).counter;
+                    step.counter = changed(step.counter);
+                    *step = step.withdrawn_at().map_or(*step, |at| step.withdrawn(changed(at)));
                 }
             }
             PartContent::Cleared(all) => {

@@ -339,9 +339,18 @@ fn given_up(
 /// Returns the nodes that may lack writes that they have acknowledged: those whose data has been abandoned, and those
 /// that are repairing a lost or damaged disk.
 pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
-    let is_repairing =
-        |&node: &NodeId| view.standing(node).transfer.is_some() && placement.slots_to_fetch(node) == 0;
-    let repairing = placement.layout().nodes().filter(is_repairing);
+    let is_repairing = |card: &&Card| {
+        let (Some(member), standing) = (placement.member(card.node), view.standing(card.node)) else {
+            return false;
+        };
+        match member.birth == card.birth {
+            true => standing.transfer.is_some() && placement.slots_to_fetch(card.node) == 0,
+            // The node has lost its disk, whether or not it also gains slots.
+            false => standing.transfer.is_some() || standing.whole == LayoutId::default(),
+        }
+    };
+    let repairing =
+        view.members().into_iter().map(|(card, _)| card).filter(is_repairing).map(|card| card.node);
     repairing.chain(placement.layout().lost().iter().copied()).collect()
 }
 

@@ -25,7 +25,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::fact::Fact;
-use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
+use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
@@ -129,14 +129,11 @@ impl Forward {
         let (zone, request) = (self.zone.clone(), self.request.clone());
         let forwarding = Box::new(Forwarding { op, life: self.life, hops: self.hops, zone, request });
         let remaining = self.deadline.since(ctx.now.mono);
-        let message = match asked {
-            Some(asked) => Message::ForwardUntil(forwarding, Deadline::confirmed(asked, remaining)),
-            None if ctx.view.version(self.to) >= Some(DEADLINES_SINCE) => {
-                Message::ForwardUntil(forwarding, Deadline::after(remaining, ctx.now))
-            }
-            None => Message::Forward(forwarding),
-        };
-        ctx.send(self.to, message);
+        let deadline = asked.map_or_else(
+            || Deadline::after(remaining, ctx.now),
+            |asked| Deadline::confirmed(asked, remaining),
+        );
+        ctx.send(self.to, Message::ForwardUntil(forwarding, deadline));
     }
 }
 
@@ -306,7 +303,7 @@ mod tests {
                 .expect("a replica is usable");
         });
         let sent = bench.sent();
-        let [(to, Message::Forward(forwarding))] = sent.as_slice() else { panic!("{sent:?}") };
+        let [(to, Message::ForwardUntil(forwarding, _))] = sent.as_slice() else { panic!("{sent:?}") };
         let op = &forwarding.op;
         bench.act(|_, ctx| forwards.hurry(*op, ctx));
         assert_eq!(bench.sent(), sent);

@@ -119,7 +119,7 @@ impl Listings {
         ctx.end_wait(op, listing.late);
         let asker = Asker::Client(listing.tag);
         let outcome = match listing.check(ctx) {
-            Ok(()) => Outcome::Listed(Box::new(listing.merged())),
+            Ok(()) => Outcome::Listed(Box::new(listing.merged(ctx))),
             Err(why) => Outcome::Rejected(why),
         };
         answer(asker, outcome, ctx);
@@ -166,18 +166,35 @@ impl OpenListing {
         })
     }
 
+    /// Returns whether a replica that should have a key has left it out of its page. The replica may merely be behind,
+    /// but it may also have swept the key's tombstone.
+    fn is_omitted(&self, (slot, key): &Place, ctx: &Context) -> bool {
+        let Some(placement) = ctx.placement else { return false };
+        let filled = placement.replicas(*slot).iter().filter(|&&node| !placement.gains(node, *slot));
+        filled.filter_map(|node| self.pages.get(node)).any(|page| {
+            page.entries
+                .binary_search_by(|entry| (slot_of(&entry.key), &entry.key).cmp(&(*slot, key)))
+                .is_err()
+        })
+    }
+
     /// Merges the pages up to the last position that all of them cover.
-    fn merged(self) -> Listed {
+    fn merged(self, ctx: &Context) -> Listed {
         let end = (self.range.to, Bytes::default());
         let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
         let (mut last, mut disputed) = (BTreeMap::<Place, _>::new(), BTreeSet::new());
-        for entry in self.pages.into_values().flat_map(|page| page.entries) {
+        for entry in self.pages.values().flat_map(|page| page.entries.iter().cloned()) {
             let (place, news) = ((slot_of(&entry.key), entry.key), (entry.stamp, entry.holds));
             if place < reached {
                 let known = last.entry(place.clone()).or_insert(news);
                 disputed.extend((known.1 != news.1).then_some(place.1));
                 *known = (*known).max(news);
             }
+        }
+        for (place, _) in
+            last.iter().filter(|(place, (_, holds))| holds.is_some() && self.is_omitted(place, ctx))
+        {
+            disputed.insert(place.1.clone());
         }
         let live = last.into_iter().filter_map(|((_, key), (_, holds))| Some((key, holds?)));
         Listed {

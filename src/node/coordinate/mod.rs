@@ -36,7 +36,7 @@ use crate::node::coordinate::register::Registers;
 use crate::node::coordinate::route::Route;
 use crate::node::coordinate::write::{Writes, is_stand_in_write};
 use crate::node::fact::Fact;
-use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
+use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::message::{Held, Message, key_is_valid};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
@@ -238,14 +238,12 @@ impl Coordinator {
             // Repeating a read is harmless, and its result may be too large to remember.
             return self.begin(asker, way, &zone, request, replica, ctx);
         }
-        if may_be_late && sender.version >= DEADLINES_SINCE {
+        if may_be_late {
             ctx.fact(Fact::ForwardQuestioned);
             return ctx
                 .send(sender.node, Message::DeadlineWanted { op, asked: ClockReading::of(ctx.now.mono) });
         }
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
-            // An older sender cannot be asked. The recorded rejection also stops the copies that are still queued.
-            Arrival::New if may_be_late => answer(asker, Outcome::Rejected(Rejection::NO_COORDINATOR), ctx),
             Arrival::New => self.begin(asker, way, &zone, request, replica, ctx),
             Arrival::Known => ctx.fact(Fact::ForwardRepeated),
             Arrival::Answered(outcome) => {

@@ -29,7 +29,7 @@ fn outcomes(bench: &mut Bench) -> Vec<Outcome> {
 fn op_of(message: &Message) -> OpId {
     match message {
         Message::Store { op, .. } | Message::Fetch { op, .. } => *op,
-        Message::Forward(forwarding) => forwarding.op,
+        Message::ForwardUntil(forwarding, _) => forwarding.op,
         other => panic!("{other:?}"),
     }
 }
@@ -227,7 +227,7 @@ fn forward(coordinator: &mut Coordinator, bench: &mut Bench, op: u64, life: Gene
     let request = Request { key, command: put(), options, id: None };
     let forwarding = Forwarding { op: OpId(op), life, hops: 1, zone: Zone("z".into()), request };
     let (generation, layout) = (Generation::nth(1), bench.placement.id());
-    let sender = Sender { node: NodeId(2), generation, layout, version: DEADLINES_SINCE };
+    let sender = Sender { node: NodeId(2), generation, layout, version: crate::node::wire::VERSION };
     bench.act(|replica, ctx| coordinator.on_forward(sender, forwarding, None, replica, ctx));
     bench.sent().into_iter().map(|(_, message)| message).collect()
 }
@@ -303,6 +303,6 @@ fn a_write_is_forwarded_if_its_slot_moves_away_during_the_query() {
     bench.placement = Placement::of(&Layout::new(2, 3, others).expect("a valid layout"));
     let held = Held::Siblings(Arc::default());
     bench.act(|replica, ctx| coordinator.on_fetched(op, replicas[0], held, replica, ctx));
-    assert!(matches!(bench.sent()[..], [(_, Message::Forward(_))]));
+    assert!(matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]));
     assert_eq!(outcomes(&mut bench), []);
 }

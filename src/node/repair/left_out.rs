@@ -7,7 +7,7 @@
 //! - No node may acknowledge such a write while a client is waiting for it. Once the sender has finished its earlier
 //!   operations, it may deliver its hints as usual.
 //! - No node may record the write's request. The write would appear to have been replaced, and a replica would then
-//!   drop a retry of the same request too.
+//!   drop a retry of the same request too. Before the record goes, it shows whether a retry has been overwritten.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -18,6 +18,7 @@ use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
+use crate::node::replica::store::Store;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 
 /// Returns the message as this node should handle it, or replies with a refusal and returns `None`. `sweep` is this
@@ -26,6 +27,7 @@ pub fn screen(
     from: NodeId,
     mut message: Message,
     sweep: SweepProgress,
+    store: &mut Store,
     ctx: &mut Context,
 ) -> Option<Message> {
     let is_write = matches!(message, Message::Store { .. } | Message::Hint { .. } | Message::Register { .. });
@@ -41,7 +43,12 @@ pub fn screen(
         ctx.send(from, refusal);
         return None;
     }
-    if let Message::Store { siblings, .. } | Message::Hint { siblings, .. } = &mut message {
+    if let Message::Store { key, siblings, .. } | Message::Hint { key, siblings, .. } = &mut message {
+        if siblings.has_write_before(from, sweep.compared)
+            && let Ok(held) = store.load(key, ctx.disk)
+        {
+            Arc::make_mut(siblings).drop_retried(&held);
+        }
         // A write that arrives before the comparison still reaches every replica, and needs its record.
         Arc::make_mut(siblings).forget_requests(from, sweep.compared);
     }

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::NodeId;
 use crate::base::limits::BATCH_BYTES;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -113,8 +113,7 @@ impl MerkleRepair {
 }
 
 fn open(peer: NodeId, placement: &Placement, replica: &Replica, ctx: &mut Context) {
-    let me = ctx.me();
-    let shared = |slot: Slot| placement.owns(peer, slot) && placement.owns(me, slot);
+    let shared = placement.shared(peer, ctx.me());
     if let Some(opening) = exchange::open(&replica.store.forest, placement.id().number(), &shared) {
         ctx.send(peer, Message::exchange(opening));
     }

@@ -12,7 +12,8 @@
 //! | the number of replicas is about to fall | the layout | [`verification`]: verifies all tables |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
 //!
-//! The [`tombstones`] module removes the tombstones of deleted keys.
+//! The [`tombstones`] module removes the tombstones of deleted keys, and [`swept`] keeps a transfer from resurrecting
+//! those keys.
 //!
 //! Both table repair and a rebuild's [`transfer`] use the pages defined in [`crate::repair::refetch`]. Read repair is
 //! not part of this module; the coordinator of each read performs it.
@@ -26,6 +27,7 @@ pub mod rebuild;
 pub mod recount;
 pub mod reindex;
 pub mod surplus;
+pub mod swept;
 pub mod table;
 pub mod throttle;
 pub mod tombstones;
@@ -36,7 +38,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::id::{OpId, Slot};
 use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -54,6 +56,7 @@ use crate::node::repair::verification::Verification;
 use crate::node::replica::{Replica, pages, promises};
 use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
+use crate::repair::page_floor::FLOORS_SINCE;
 use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
 use crate::storage::{KeyRange, Position, Suspect};
@@ -143,7 +146,7 @@ impl Repair {
     ) {
         let Some(placement) = ctx.placement else { return };
         let (from, me, layout) = (sender.node, ctx.me(), placement.id().number());
-        let shared = |slot: Slot| placement.owns(from, slot) && placement.owns(me, slot);
+        let shared = placement.shared(from, me);
         let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.last_slot());
         if exchange.needs_trees() && !self.compares_trees(replica, ctx) || is_opening && self.is_lagging {
             return;
@@ -179,11 +182,11 @@ impl Repair {
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
-                    if let Some(page) = self.supply((from, pass), part, wanted, &shared, replica, ctx) {
-                        replica.send_page(from, Exchange::Transferred { layout, page }, ctx);
+                    if let Some(page) = self.supply((sender, pass), part, wanted, &shared, replica, ctx) {
+                        replica.send_page(from, page, ctx);
                     }
                 }
-                Action::Receive(page) => self.rebuild.on_page(from, page, replica, ctx),
+                Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
                 Action::Take(content) if self.table.has_asked(from, &content.part) => {
                     self.table.on_content(from, content, ctx);
                 }
@@ -207,13 +210,13 @@ impl Repair {
     /// Returns the next page of a transfer.
     fn supply(
         &mut self,
-        (to, pass): (NodeId, OpId),
+        (Sender { node: to, version, .. }, pass): (Sender, OpId),
         part: Part,
         wanted: Wanted,
         shared: &dyn Fn(Slot) -> bool,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) -> Option<TransferPage> {
+    ) -> Option<Exchange> {
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
         let forest = replica.store.current_forest().cloned();
@@ -233,7 +236,14 @@ impl Repair {
         // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
             promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
-        Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })
+        let mut floor = swept::claim(&content, asked, &lacking, &replica.store.floor);
+        floor.has_read_errors = content.may_pass && replica.store.engine.may_pass(ctx.disk);
+        let page = TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() };
+        let layout = ctx.placement?.id().number();
+        Some(match version >= FLOORS_SINCE {
+            true => Exchange::TransferredWithFloor { layout, page, floor },
+            false => Exchange::Transferred { layout, page },
+        })
     }
 
     /// Returns a page of about `bytes` bytes from a range. The page contains the local data for the `shared` slots and

@@ -27,10 +27,13 @@
 //!
 //! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
 //! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
-//! wait for data that other replicas cannot send because their own disks are damaged or lost. Its floor leaves out such
-//! slots until the next sweep.
+//! wait for data that other replicas cannot send because their own disks are corrupt or lost, and it waits only an hour
+//! for their read errors to pass. Its floor leaves out such slots until the next sweep, unless another source's floor
+//! covers them.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
+
+use core::ops::Range;
 
 use alloc::vec::Vec;
 
@@ -41,13 +44,17 @@ use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::repair::swept::{self, SourceFloors};
+use crate::node::repair::table::READ_ERRORS_PASS;
 use crate::node::repair::transfer::{Transfer, everything};
 use crate::node::replica::floor::Floor;
 use crate::node::replica::{Replica, note_error, promises};
 use crate::repair::exchange::TransferPage;
+use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::Part;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
+use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, WriteError};
 
@@ -62,8 +69,10 @@ pub struct Rebuild {
     task: Option<RebuildTask>,
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
-    /// Whether this node started with an empty disk and has not yet completed a rebuild.
-    pub is_new_disk: bool,
+    /// The time at which a source first reported read errors during the rebuild of a lost disk.
+    errors_since: Option<Instant>,
+    /// The earliest time at which this node requests the postponed slots again.
+    retry_at: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -71,9 +80,12 @@ struct RebuildTask {
     /// The ID of the newest layout in force and the version of the oldest. Together, they determine the replicas.
     layouts: (LayoutId, u32),
     why: Why,
-    /// Whether this node has no pre-existing data and can therefore adopt the floor of its sources.
-    is_fresh: bool,
+    /// Whether the transfer covers all of this node's slots, so that the node can adopt the floor of its sources.
+    is_total: bool,
     transfer: Transfer,
+    floors: SourceFloors,
+    /// The slots of a lost disk that this node has to request again, because a source has met read errors in them.
+    postponed: SlotSet,
     /// The replicas that were absent when all slots were last checked. Together with the received data, this list
     /// determines which slots are complete.
     checked: Option<Vec<NodeId>>,
@@ -91,7 +103,6 @@ impl Rebuild {
     /// Requests the next page from each replica that has not sent all its data yet. Called in every gossip round,
     /// because requests and replies may be lost.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        self.is_new_disk &= ctx.identity.loss().is_some();
         // Without its Merkle trees, the node would fetch data that it already has.
         let Some(placement) = ctx.placement.filter(|_| !replica.store.is_counting()) else { return };
         let why = match ctx.identity.loss() {
@@ -100,17 +111,23 @@ impl Rebuild {
             None => Why::SlotsGained,
         };
         let (me, layouts) = (ctx.me(), (placement.id(), placement.history().versions().1));
-        let has_ended = |task: &RebuildTask| why == Why::SlotsGained && task.is_exhausted(ctx);
-        self.task.take_if(|task| (task.layouts, task.why) != (layouts, why) || has_ended(task));
+        self.task.take_if(|task| (task.layouts, task.why) != (layouts, why));
+        let is_due = why == Why::SlotsGained || self.retry_at <= ctx.now.mono;
+        let is_retry = self.task.take_if(|task| is_due && task.is_exhausted(placement, ctx)).is_some();
+        if let Some(since) = self.errors_since.filter(|_| is_retry) {
+            // Each attempt puts load on a failing disk, so the pauses grow with the age of the errors.
+            self.retry_at = ctx.now.mono + Duration(ctx.now.mono.since(since).0 / 4);
+        }
         let job = self.task.get_or_insert_with(|| {
-            let is_missing =
-                |slot| placement.fetches(me, slot) && !replica.completeness.received().contains(slot);
-            let transfer = Transfer::new(|slot| why == Why::DiskLost || is_missing(slot), placement, ctx);
-            let is_fresh = match why {
-                Why::DiskLost => self.is_new_disk,
-                Why::SlotsGained => placement.history().layouts()[0].member(me).is_none(),
+            let is_missing = |slot| !replica.completeness.received().contains(slot);
+            let is_wanted = |slot| match why {
+                Why::DiskLost => !is_retry || is_missing(slot),
+                Why::SlotsGained => placement.fetches(me, slot) && is_missing(slot),
             };
-            RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
+            let (transfer, (floors, postponed)) =
+                (Transfer::new(is_wanted, placement, ctx), Default::default());
+            let is_total = why == Why::DiskLost || placement.history().layouts()[0].member(me).is_none();
+            RebuildTask { layouts, why, is_total, transfer, floors, postponed, checked: None, received: None }
         });
         job.transfer.throttle.adapt();
         let absent: Vec<NodeId> =
@@ -123,6 +140,10 @@ impl Rebuild {
             lost.for_each(|&node| job.transfer.give_up(node));
             job.checked = Some(absent);
             job.note_complete(&everything(), replica, ctx);
+        }
+        if why == Why::SlotsGained {
+            // The disk may have been full when the last slot arrived.
+            replica.completeness.record_whole(&mut replica.store, ctx);
         }
         job.note_received(replica);
         self.ask(replica, ctx);
@@ -160,8 +181,25 @@ impl Rebuild {
     }
 
     /// Stores a page received from a replica and requests the next one.
-    pub fn on_page(&mut self, from: NodeId, page: TransferPage, replica: &mut Replica, ctx: &mut Context) {
+    pub fn on_page(
+        &mut self,
+        from: NodeId,
+        mut page: TransferPage,
+        floor: &PageFloor,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
         let Some(job) = &mut self.task else { return ctx.fact(Fact::ContentIgnored) };
+        // Any difference that remains after the copy shows up in the comparison, so only that pass needs the floors.
+        let is_compared = job.transfer.compares(from, &page);
+        let is_purged = !is_compared || swept::purge(&mut page.content, floor, replica, ctx).is_ok();
+        if is_compared
+            && floor.has_read_errors
+            && job.why == Why::DiskLost
+            && ctx.now.mono.since(*self.errors_since.get_or_insert(ctx.now.mono)) < READ_ERRORS_PASS
+        {
+            job.postpone(from, &page.content.unknown, replica, ctx);
+        }
         let (covered, swept) = (page.content.covered(), page.swept);
         let delay = replica.store.engine.delay();
         let Some(entries) = job.transfer.take(from, page, delay, ctx) else {
@@ -169,13 +207,22 @@ impl Rebuild {
         };
         // The engine asks writers to wait when compactions are overdue, and an ingestion would postpone them further.
         let ingests = delay == Duration::ZERO && !replica.store.engine.is_full() && job.transfer.ingests(ctx);
-        let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
-            && (!job.is_fresh || adopt_floor(swept, replica, ctx).is_ok())
-            && entries.iter().all(|(key, siblings)| store(key, siblings, ingests, replica, ctx));
+        let is_stored = is_purged
+            && promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
+            && (!job.is_total || adopt_floor(swept, replica, ctx).is_ok())
+            && entries.iter().all(|(key, siblings)| {
+                let screened = job.floors.screen(key, siblings, replica, ctx);
+                store(key, screened.as_ref().unwrap_or(siblings), ingests, replica, ctx)
+            });
         if !is_stored {
             // The disk is full or damaged, or a key has too many siblings. The next round restarts the rebuild.
             self.task = None;
             return ctx.fact(Fact::RebuildRestarted);
+        }
+        if is_compared {
+            job.floors.note(from, &covered, floor);
+            let own = &mut replica.store.floor;
+            own.extend(job.floors.proven(from, &covered, own.series()));
         }
         job.note_complete(&covered, replica, ctx);
         job.note_received(replica);
@@ -199,7 +246,7 @@ impl Rebuild {
 
     /// Restarts the rebuild when the node begins a new life, because its disk may be missing acknowledged writes.
     pub fn restart(&mut self) {
-        self.task = None;
+        *self = Rebuild { pace: self.pace, ..Rebuild::default() };
     }
 
     /// Completes the rebuild of a lost disk if all the data has arrived and is durable. Returns true if this call
@@ -208,7 +255,7 @@ impl Rebuild {
         let job = self.task.as_ref().filter(|job| job.why == Why::DiskLost);
         let has_ended = job.and_then(|job| job.received).is_some_and(|position| position <= durable);
         if has_ended {
-            self.task = None;
+            self.restart();
         }
         has_ended
     }
@@ -228,11 +275,11 @@ fn store(key: &Bytes, siblings: &Siblings, ingests: bool, replica: &mut Replica,
         || replica.merge(key, siblings, ctx).inspect_err(|&error| note_error(error, ctx)).is_ok()
 }
 
-/// Adopts the sources' floor if this node is a new member or started with an empty disk. Without a floor, the node's
-/// replies would not cover the writes to keys whose tombstones have been removed. Other nodes must not adopt the floor:
-/// the transfer proves nothing about the data that they already had.
+/// Adopts the sources' floor. Without it, the node's replies would not cover the writes to keys whose tombstones have
+/// been removed. Once a slot is complete, only a sweep may raise the floor, because the slot may have been proven only
+/// up to the present one.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
-    if series > replica.store.floor.series() {
+    if series > replica.store.floor.series() && replica.completeness.received().is_empty() {
         let floor = Floor::new(series, replica.completeness.complete_slots(series, ctx));
         floor.record(&mut replica.store.engine, ctx.disk)?;
         replica.store.floor = floor;
@@ -243,27 +290,58 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
 impl RebuildTask {
     /// Returns whether the node needs a new transfer to complete any more slots. A source that previously could not
     /// send a slot may now be able to, so the node must query that source again even if another source remains down.
-    fn is_exhausted(&self, ctx: &Context) -> bool {
+    fn is_exhausted(&self, placement: &Placement, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
-        self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))
+        let is_idle = || !compared.open().any(|node| ctx.usable(node));
+        match self.why {
+            Why::DiskLost => {
+                // A slot that also waits for an absent replica would gain nothing from another attempt.
+                let can_complete =
+                    |slot| self.postponed.contains(slot) && self.is_rebuilt(slot, ctx.me(), placement);
+                !self.postponed.is_empty()
+                    && compared.open().all(|node| self.transfer.is_absent(node, ctx))
+                    && everything().slots().any(can_complete)
+            }
+            Why::SlotsGained => self.received.is_some() || compared.is_shared() && is_idle(),
+        }
+    }
+
+    /// Keeps slots incomplete while their source may yet read the `unreadable` parts. That source may have the last
+    /// copy of a write, and its own repair would take this node's word that there is none.
+    fn postpone(&mut self, source: NodeId, unreadable: &[Part], replica: &Replica, ctx: &mut Context) {
+        let Some(is_shared) = ctx.placement.map(|placement| placement.shared(source, ctx.me())) else {
+            return;
+        };
+        let slots = unreadable.iter().flat_map(Part::slots).filter(|&slot| is_shared(slot));
+        slots
+            .filter(|&slot| !replica.completeness.received().contains(slot))
+            .for_each(|slot| self.postponed.insert(slot));
+        ctx.fact(Fact::RebuildPostponed);
     }
 
     /// Records which slots in `part` are now complete.
     fn note_complete(&mut self, part: &Part, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
-        let is_new = |slot: &Slot| {
-            !replica.completeness.received().contains(*slot)
-                && match self.why {
-                    Why::DiskLost => self.is_rebuilt(*slot, ctx.me(), placement),
-                    Why::SlotsGained => self.is_fetched(*slot, placement, ctx),
-                }
+        let is_complete = |slot| match self.why {
+            Why::DiskLost => self.is_rebuilt(slot, ctx.me(), placement),
+            Why::SlotsGained => self.is_fetched(slot, placement, ctx),
         };
-        let slots: Vec<Slot> = part.slots().filter(is_new).collect();
-        // An undamaged source is no substitute, because it may have been rebuilt from the damaged one.
+        let complete = self.stretches(part, placement).into_iter().filter(|run| is_complete(Slot(run.start)));
+        let mut slots: Vec<Slot> = complete.flatten().map(Slot).collect();
+        slots.retain(|&slot| {
+            !replica.completeness.received().contains(slot) && !self.postponed.contains(slot)
+        });
+        // An undamaged source may have been rebuilt from the damaged one, so only its floor makes it a substitute.
         let compared = self.transfer.compared();
         let is_damaged =
             |&slot: &Slot| placement.replicas(slot).iter().any(|&node| compared.is_damaged(node, slot));
-        let damaged: Vec<Slot> = slots.iter().copied().filter(is_damaged).collect();
+        let swept = promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(u32::MAX).max(1);
+        let damaged: Vec<Slot> = slots
+            .iter()
+            .copied()
+            .filter(|&slot| replica.store.floor.of(slot) < swept)
+            .filter(is_damaged)
+            .collect();
         if !damaged.is_empty() && replica.completeness.doubt(&damaged, &mut replica.store, ctx).is_err() {
             // The next round checks the slots again.
             return self.checked = None;
@@ -276,6 +354,17 @@ impl RebuildTask {
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }
+    }
+
+    /// Splits the slots of `part` into runs that have the same sources, with the same progress and damage.
+    fn stretches(&self, part: &Part, placement: &Placement) -> Vec<Range<u16>> {
+        let slots = part.range();
+        let borders = placement.runs().map(|run| run.start).chain(self.transfer.compared().borders());
+        let mut borders: Vec<u16> =
+            borders.filter(|at| slots.contains(at)).chain([slots.start, slots.end]).collect();
+        borders.sort();
+        borders.dedup();
+        borders.windows(2).map(|pair| pair[0]..pair[1]).collect()
     }
 
     /// Returns whether every other replica has sent all its data for `slot`.
@@ -305,7 +394,10 @@ impl RebuildTask {
     }
 
     fn note_received(&mut self, replica: &Replica) {
-        if self.received.is_none() && self.transfer.compared().open().next().is_none() {
+        if self.received.is_none()
+            && self.postponed.is_empty()
+            && self.transfer.compared().open().next().is_none()
+        {
             self.received = Some(replica.store.appended());
         }
     }
@@ -359,7 +451,7 @@ mod tests {
         let entries = vec![(key.clone(), Arc::new(written("value")))];
         let content = Content { part, entries, unknown: Vec::new(), may_pass: false, next: None };
         let page = TransferPage { pass, content, swept: 0, is_strained: false };
-        bench.act(|replica, ctx| rebuild.on_page(node, page, replica, ctx));
+        bench.act(|replica, ctx| rebuild.on_page(node, page, &PageFloor::default(), replica, ctx));
     }
 
     #[test]

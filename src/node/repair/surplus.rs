@@ -17,7 +17,7 @@ use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, pages, promises};
 use crate::node::timer::Timer;
-use crate::repair::refetch::Place;
+use crate::repair::refetch::{Part, Place};
 use crate::ring::placement::Placement;
 
 /// A function that stores a key's siblings as a hint for the given node, and returns whether it succeeded.
@@ -64,7 +64,8 @@ impl SurplusRemoval {
                 self.next = (slot, Bytes::default());
             }
             // If the disk is full or damaged, a later round retries.
-            let Ok(keys) = pages::keys(&mut replica.store, &self.next, &mut budget, ctx.disk) else {
+            let rest = Part::rest_of_slot(self.next.clone());
+            let Ok(keys) = pages::keys(&mut replica.store, &rest, &mut budget, ctx.disk) else {
                 return false;
             };
             if self.handle(&keys, surplus, placement, hand_over, replica, ctx).is_err() {

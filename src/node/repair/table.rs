@@ -51,7 +51,7 @@ use crate::storage::{Position, RepairError, Suspect};
 
 /// How long a node waits for read errors to pass before it gives up the only copy of a block. The transfer to the new
 /// replicas waits for that block too.
-const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
+pub const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 
 /// The table repair in progress, if any.
 #[derive(Clone, Debug, Default, Hash)]

@@ -245,7 +245,6 @@ impl Sweep {
     /// remain.
     fn compare(&mut self, series: u32, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
         let (me, layout) = (ctx.me(), placement.id().number());
-        let is_shared = |node, slot| placement.owns(node, slot) && placement.owns(me, slot);
         let (now, position) = (ctx.now.mono, replica.store.appended());
         let comparison = self.comparison(series, placement, me, position);
         if comparison.left.is_empty() {
@@ -260,7 +259,7 @@ impl Sweep {
         }
         (comparison.asked, comparison.position) = (now, position);
         comparison.left.retain(|&node, left| {
-            let hashes = exchange::hashes(&replica.store.forest, *left, &|slot| is_shared(node, slot));
+            let hashes = exchange::hashes(&replica.store.forest, *left, &placement.shared(node, me));
             *left = hashes.iter().fold(0, |groups, &(group, _)| groups | 1 << group);
             if *left > 0 {
                 ctx.send(node, Message::exchange(Exchange::Census { layout, series, hashes }));

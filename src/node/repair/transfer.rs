@@ -158,10 +158,15 @@ impl Transfer {
             // A new node may not have heard of a slot's sources yet. If the copy left the slot out, all of them would
             // send it during the comparison.
             let chosen = among(&|node| ctx.usable(node)).or_else(|| among(&|node| !ctx.view.is_down(node)));
-            for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
-                borders.extend((core::mem::replace(&mut previous, chosen) != chosen).then_some(slot));
-                chosen.into_iter().for_each(|node| one.entry(node).or_default().slots.insert(slot));
-                others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
+            let wanted: Vec<u16> = run.filter(|&slot| is_wanted(Slot(slot))).collect();
+            for slots in wanted.chunk_by(|slot, next| slot + 1 == *next) {
+                let run = slots[0]..slots[0] + slots.len() as u16;
+                borders
+                    .extend((core::mem::replace(&mut previous, chosen) != chosen).then_some(Slot(run.start)));
+                chosen
+                    .into_iter()
+                    .for_each(|node| one.entry(node).or_default().slots.insert_run(run.clone()));
+                others.clone().for_each(|node| all.entry(node).or_default().slots.insert_run(run.clone()));
             }
         }
         Transfer {
@@ -212,6 +217,11 @@ impl Transfer {
     pub fn is_absent(&self, node: NodeId, ctx: &Context) -> bool {
         let awaited = self.comparison.sources.get(&node).and_then(|source| source.awaited);
         !ctx.usable(node) || awaited.is_some_and(|since| ctx.now.mono.since(since) > ctx.config.suspect_after)
+    }
+
+    /// Returns whether a page answers the comparison's outstanding request to `from`.
+    pub fn compares(&self, from: NodeId, page: &TransferPage) -> bool {
+        page.pass == self.comparison.id && self.compared().question(from).as_ref() == Some(&page.content.part)
     }
 
     /// Stops waiting for a source.

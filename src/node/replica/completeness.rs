@@ -10,6 +10,7 @@
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
+use crate::base::limits::SLOTS;
 use crate::disk::Disk;
 use crate::node::context::Context;
 use crate::node::identity::{Identity, Loss};
@@ -28,7 +29,8 @@ pub struct Completeness {
     /// The end of the log at the latest change to `received`.
     recorded: Position,
     /// The newest layout for which this node has received all its slots. A later layout may void parts of `received`.
-    whole: LayoutId,
+    /// `None` if the record was unreadable at startup.
+    whole: Option<LayoutId>,
     unproven: Unproven,
 }
 
@@ -39,6 +41,15 @@ struct Unproven {
     slots: SlotSet,
     /// This node's series at the latest addition. The sweep of any later series has compared the slots since.
     series: u32,
+}
+
+impl Unproven {
+    /// Returns the safe substitute for an unreadable record.
+    fn all(series: u32) -> Unproven {
+        let mut slots = SlotSet::default();
+        slots.insert_run(0..SLOTS);
+        Unproven { slots, series }
+    }
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
@@ -66,13 +77,16 @@ impl Completeness {
         Completeness {
             received: note.map(|note| note.received).unwrap_or_default(),
             recorded: Position::default(),
-            whole: store.note(keyspace::WHOLE, disk).unwrap_or_default(),
-            unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_default(),
+            whole: store.note(keyspace::WHOLE, disk).ok(),
+            unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_else(|_| {
+                // Every log carries the record if there is one, so corrupt tables cannot hide it.
+                if store.engine.may_pass(disk) { Unproven::all(identity.series) } else { Unproven::default() }
+            }),
         }
     }
 
-    /// Returns the newest layout for which this node has received all its slots.
-    pub fn whole(&self) -> LayoutId {
+    /// Returns the newest layout for which this node has received all its slots, unless the record is unreadable.
+    pub fn whole(&self) -> Option<LayoutId> {
         self.whole
     }
 
@@ -150,13 +164,20 @@ impl Completeness {
         // If the note cannot be written, the node requests these slots again after its next restart. It must still
         // wait for their data to become durable.
         let _optional = store.write(keyspace::SENT, &note, ctx.disk);
-        let has_all =
-            |placement: &Placement| placement.fetched_by(ctx.me()).all(|slot| note.received.contains(slot));
-        if self.whole != layout && ctx.placement.is_some_and(|it| it.history().is_changing() && has_all(it)) {
-            self.whole = layout;
-            let _optional = store.write(keyspace::WHOLE, &layout, ctx.disk);
-        }
+        self.record_whole(store, ctx);
         self.recorded = store.appended();
+    }
+
+    /// Records that this node has received all its slots, if it has. The node must not report this before the record is
+    /// durable, or it would take its disk for an old copy after a crash.
+    pub fn record_whole(&mut self, store: &mut Store, ctx: &mut Context) {
+        if let Some(placement) =
+            ctx.placement.filter(|it| it.history().is_changing() && self.whole != Some(it.id()))
+            && placement.fetched_by(ctx.me()).all(|slot| self.received.contains(slot))
+            && let Ok((_, position)) = store.write(keyspace::WHOLE, &placement.id(), ctx.disk)
+        {
+            (self.whole, self.recorded) = (Some(placement.id()), position);
+        }
     }
 
     /// Forgets the slots that this node does not own under the new layout, and those whose replicas have changed since

@@ -60,7 +60,7 @@ impl Floor {
         self.extend(slots);
     }
 
-    /// Extends the floor to `slots`, whose data is now complete.
+    /// Extends the floor to `slots`, for which this node now has every write below the floor.
     pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
         if self.series > 0 {
             slots.for_each(|slot| self.slots.insert(slot));

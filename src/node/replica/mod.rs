@@ -201,7 +201,7 @@ impl Replica {
     pub fn is_whole(&self, ctx: &Context) -> bool {
         let (Some(placement), None) = (ctx.placement, ctx.identity.loss()) else { return false };
         let (needed, sent) = (placement.slots_to_fetch(ctx.me()), self.completeness.received());
-        if needed == 0 || sent.len() < needed {
+        if needed == 0 || sent.len() < needed || self.completeness.whole() != Some(placement.id()) {
             return needed == 0;
         }
         self.completeness.is_durable(self.store.engine.durable())

@@ -15,7 +15,7 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError, weight};
 use crate::repair::merkle::leaf_of;
 use crate::repair::page::{Listing, Span};
-use crate::repair::refetch::{Content, Part, Place};
+use crate::repair::refetch::{Content, Part};
 use crate::storage::{OnDamage, ReadError};
 
 /// The [`weight`] of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
@@ -57,15 +57,15 @@ pub fn list(
     Ok((listings, scanned))
 }
 
-/// Returns the keys of a slot from `from` onwards, and deducts their [`weight`] from `budget` until it is used up.
+/// Returns the keys in `part`, and deducts their [`weight`] from `budget` until it is used up.
 pub fn keys(
     store: &mut Store,
-    from: &Place,
+    part: &Part,
     budget: &mut usize,
     disk: &mut dyn Disk,
 ) -> Result<Vec<Bytes>, ReadError> {
-    let ((_, to), mut keys) = (keyspace::slot_range(from.0), Vec::new());
-    store.scan_with(OnDamage::Fail, &keyspace::place(from), &to, disk, |_, engine_key, value| {
+    let (from, to, mut keys) = (keyspace::place(&part.from), keyspace::place(&part.to), Vec::new());
+    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
         keys.extend(keyspace::parse_data_key(engine_key).map(|(_, key)| Bytes::new(key)));
         *budget = budget.saturating_sub(weight(value.len()));
         *budget > 0

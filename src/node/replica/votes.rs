@@ -11,7 +11,7 @@ use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, note_error, promises};
-use crate::quorum::register::{RegisterAnswer, RegisterAsk, VOUCHES_SINCE};
+use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -34,7 +34,7 @@ pub fn on_ask(
     // Only a faulty node requests votes on a key that is not a register.
     let may_vote = placement.is_strong(key) && may_vote(slot_of(key), placement, replica, ctx);
     let answer = match may_vote && !replica.is_backlogged(from, ctx) {
-        true => vote(from, key, ask, replica, ctx).unwrap_or_else(|error| {
+        true => vote(key, ask, replica, ctx).unwrap_or_else(|error| {
             note_error(error, ctx);
             RegisterAnswer::Unable
         }),
@@ -68,7 +68,6 @@ fn may_vote(slot: Slot, placement: &Placement, replica: &Replica, ctx: &mut Cont
 }
 
 fn vote(
-    from: NodeId,
     key: &Bytes,
     ask: &RegisterAsk,
     replica: &mut Replica,
@@ -103,9 +102,7 @@ fn vote(
     }
     if matches!(answer, RegisterAnswer::Holds { .. }) && held.is_empty() {
         let series = promises::swept_series(store, ctx.disk)?;
-        // An older proposer would not count the reply at all.
-        let is_older = ctx.view.version(from).is_some_and(|version| version < VOUCHES_SINCE);
-        let is_vote = is_older || series == store.floor_of(key);
+        let is_vote = series == store.floor_of(key);
         return Ok(RegisterAnswer::Holds { state: Arc::new(Siblings::missing(series)), is_vote });
     }
     Ok(answer)

@@ -101,7 +101,7 @@ fn weight(event: &Event) -> usize {
         // A page of a transfer ends its batch so that the peer can start on the result while this node handles the
         // remaining pages. Ending the batch also ensures that clients never wait for more than one page.
         Event::Peer { message: Message::Exchange(exchange), .. }
-            if matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. }) =>
+            if matches!(**exchange, Exchange::Transfer { .. }) || exchange.transferred().is_some() =>
         {
             BATCH
         }

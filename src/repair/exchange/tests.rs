@@ -95,7 +95,7 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
                 Action::Gather(_)
                 | Action::Proceed { .. }
                 | Action::Supply { .. }
-                | Action::Receive(_)
+                | Action::Receive(..)
                 | Action::Take(_)
                 | Action::Agree { .. } => {
                     panic!("unexpected action: no replica is damaged")

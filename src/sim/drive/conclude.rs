@@ -55,6 +55,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(judge.vote_ledger().check());
     checks.extend(judge.chains().check());
     checks.push(check::handoff::check(world, judge.ghost()));
+    checks.extend(check::listing::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
     checks.extend(judge.cost().check(world));
     checks.extend(expect::absent(&scenario.expect, world.facts(), world.excesses()));

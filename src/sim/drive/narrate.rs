@@ -41,6 +41,7 @@ pub fn describe(world: &World, event: &Event) -> String {
         Event::Synced { sync, .. } => format!("{kind} n{} sync {sync}", whom + 1),
         Event::Slice { job, .. } => format!("{kind} n{} {job:?}", whom + 1),
         Event::Issue { .. } | Event::Impatience { .. } => format!("{kind} client {whom}"),
+        Event::List => "list keys".into(),
         Event::Request { ordinal, .. } => format!("{kind} client {whom} operation {ordinal}"),
         Event::Answer { ordinal, outcome, .. } => match outcome {
             Some(outcome) => format!("{kind} client {whom} operation {ordinal} {outcome:?}"),

@@ -48,6 +48,7 @@ pub fn check(recovered: &Simulation) -> Check {
         let mix = Mix { getset: 1, ..Mix::default() };
         simulation.world.employ(ClientPlan {
             keys: REGISTERS as u64,
+            tags: recovered.world.scenario().clients[0].tags,
             choice: Choice::Sequential,
             mix,
             ..plan
@@ -104,6 +105,7 @@ fn plan(nodes: usize, start: Instant) -> ClientPlan {
         start,
         stop: start + WITHIN,
         pace: Pace::Closed { min: Duration::from_millis(1), max: Duration::from_millis(200) },
+        tags: 0,
         value_min: 1,
         value_max: 16,
         value_choice: Choice::Uniform,

@@ -86,7 +86,8 @@ pub fn names(message: &Message, name: &Bytes) -> bool {
             Exchange::Keys(page) => page.listing.entries.iter().any(|(key, _)| key == name),
             Exchange::Want { keys, .. } => keys.contains(name),
             Exchange::Content { content, .. }
-            | Exchange::Transferred { page: TransferPage { content, .. }, .. } => {
+            | Exchange::Transferred { page: TransferPage { content, .. }, .. }
+            | Exchange::TransferredWithFloor { page: TransferPage { content, .. }, .. } => {
                 content.entries.iter().any(|(key, _)| key == name)
             }
             _ => false,
@@ -105,7 +106,7 @@ pub fn carries_data(message: &Message) -> bool {
         Message::Register { ask, .. } => matches!(**ask, RegisterAsk::Accept(_)),
         Message::Registered { answer, .. } => matches!(**answer, RegisterAnswer::Holds { .. }),
         Message::Exchange(exchange) => {
-            matches!(**exchange, Exchange::Content { .. } | Exchange::Transferred { .. })
+            matches!(**exchange, Exchange::Content { .. }) || exchange.transferred().is_some()
         }
         _ => false,
     }
@@ -305,7 +306,7 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
         Exchange::Refetch { .. } => "asks for lost data",
         Exchange::Content { .. } => "returns lost data",
         Exchange::Transfer { .. } => "asks for its missing slots",
-        Exchange::Transferred { .. } => "transfers slots",
+        Exchange::Transferred { .. } | Exchange::TransferredWithFloor { .. } => "transfers slots",
         Exchange::Census { .. } => "compares hashes for a sweep",
         Exchange::Agreed { .. } => "confirms equal hashes",
     }

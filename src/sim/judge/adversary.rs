@@ -15,6 +15,7 @@
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::checksum::mix;
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::sim::judge::inspect::Inspect;
@@ -24,6 +25,7 @@ use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::{Aim, FaultKind};
 use crate::sim::world::host::{Host, host_of};
+use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
 
 /// How long the adversary waits for an ideal target before settling for a worse one. If no target appears within twice
@@ -89,6 +91,7 @@ impl Adversary {
             Aim::Manifest => flushing(world),
             Aim::BelievedDead => believed_dead(world, kind),
             Aim::Coordinator => busiest(world),
+            Aim::RarePath => on_rare_paths(world, since),
         };
         targets.retain(|target| !taken.contains(target));
         match targets.first() {
@@ -151,6 +154,18 @@ fn unsynced(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
         world.hosts()[replica].node.as_ref().is_some_and(|node| node.is_durable(&told.key))
     };
     if is_late || !replicas.iter().any(is_synced) { replicas } else { Vec::new() }
+}
+
+/// Returns nodes that reported a fact in the last event. The nth occurrence of a fact counts with a chance of one in
+/// n + 3, so every path of the core attracts about as many faults as any other, however often it runs. `since`
+/// distinguishes the faults that are waiting at the same time.
+fn on_rare_paths(world: &World, since: Instant) -> Vec<usize> {
+    let target = |observation: &Observation| {
+        let &Observation::Reached { host, fact, before } = observation else { return None };
+        let draw = [since.0, fact as u64, before].into_iter().fold(world.seed(), mix);
+        draw.is_multiple_of(before + 4).then_some(host)
+    };
+    world.observations().iter().filter_map(target).collect()
 }
 
 fn flushing(world: &World) -> Vec<usize> {

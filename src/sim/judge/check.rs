@@ -7,6 +7,7 @@
 //!   the nodes' final data.
 //! - [`converge`], [`placement`], [`layout`], [`hints`] and [`actors`] examine only the nodes' final state, and
 //!   [`storage`] examines the nodes' disks.
+//! - [`listing`] compares pages of keys with the history.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
 //!
 //! Whether a [`guarantee`] holds depends on the quorums and on client behaviour; [`linear`] and [`session`] judge the
@@ -29,6 +30,7 @@ pub mod layout;
 pub mod levels;
 pub mod lifetime;
 pub mod linear;
+pub mod listing;
 pub mod membership;
 pub mod placement;
 pub mod provenance;

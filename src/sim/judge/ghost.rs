@@ -34,7 +34,7 @@ use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::host::{host_of, supersedes};
-use crate::sim::world::operation::{End, Operation};
+use crate::sim::world::operation::{Class, End, Operation};
 
 pub type Version = (Bytes, Dot);
 
@@ -58,11 +58,19 @@ pub struct Losses {
     pub forgotten: Vec<Bytes>,
 }
 
+/// The moment at which a node stopped using an old copy of its disk.
+#[derive(Clone, Debug, Hash)]
+struct Noticed {
+    at: Instant,
+    /// The registers on which the node may have voted in the meantime.
+    registers: BTreeSet<Bytes>,
+}
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
-    /// The indices of the harms that a rebuild undoes, each with the time at which the node began that rebuild.
-    old_copies: BTreeMap<usize, Option<Instant>>,
+    /// The indices of the harms that a rebuild undoes, and how the node noticed each of them.
+    old_copies: BTreeMap<usize, Option<Noticed>>,
     /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
     bad_disks: BTreeSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
@@ -123,10 +131,22 @@ impl Ghost {
     }
 
     /// Records that `node` has stopped serving reads until it has rebuilt its data.
-    pub fn note_reborn(&mut self, node: usize, now: Instant) {
-        for (_, noticed) in self.old_copies.iter_mut().filter(|(harm, _)| self.harms[**harm].node == node) {
-            noticed.get_or_insert(now);
+    pub fn note_reborn(&mut self, node: usize, at: Instant, history: &[Operation]) {
+        for (&harm, noticed) in self.old_copies.iter_mut().filter(|(harm, _)| self.harms[**harm].node == node)
+        {
+            let was_open = |one: &&Operation| {
+                one.is_strong && (one.class() == Class::Unknown || one.end >= Some(self.harms[harm].at))
+            };
+            noticed.get_or_insert_with(|| Noticed {
+                at,
+                registers: history.iter().filter(was_open).map(|one| one.key.clone()).collect(),
+            });
         }
+    }
+
+    /// Records that slots are moving. Their new replicas may never receive the writes that an unnoticed old copy lacks.
+    pub fn note_moving(&mut self) {
+        self.old_copies.retain(|_, noticed| noticed.is_some());
     }
 
     /// Records that a coordinator has sent a write acknowledgement that the client has not yet received.
@@ -232,13 +252,13 @@ impl Ghost {
 
     /// Returns whether replicas lost data before `operation` completed, in which case overlapping quorums guarantee
     /// nothing for the operation. An old copy of a disk excuses nothing that starts after the node has noticed it,
-    /// except for operations on registers, which may have forked in the meantime.
+    /// except for operations on the registers that may have forked in the meantime.
     pub fn excuses(&self, operation: &Operation) -> bool {
         let end = operation.end.unwrap_or(operation.start);
         let forgotten = self.forgotten.get(&operation.key).copied();
         let is_undone = |harm: usize| {
-            let noticed = self.old_copies.get(&harm).copied().flatten();
-            !operation.is_strong && noticed.is_some_and(|at| at < operation.start)
+            let noticed = self.old_copies.get(&harm).and_then(Option::as_ref);
+            noticed.is_some_and(|it| it.at < operation.start && !it.registers.contains(&operation.key))
         };
         let losses = self.harms.iter().enumerate().filter(|&(index, harm)| harm.forgets && !is_undone(index));
         let losses = losses.map(|(_, harm)| harm.at).chain(self.foundings.get(1).copied());
@@ -366,12 +386,14 @@ fn is_exposed(dot: Dot, host: usize, held: &Clock) -> bool {
     is_own_spare && held.names(dot.actor) && !held.covers(dot)
 }
 
-/// Returns the nodes that have been ordered to leave. The cluster abandons the data of any node that leaves while it is
-/// down.
+/// Returns the nodes that have been ordered to leave, or that are down and will be. The cluster abandons the data of
+/// any node that leaves while it is down.
 fn leavers(world: &World) -> Vec<usize> {
     let faults = world.faults().iter().zip(world.effects());
-    let begun = faults.filter(|(_, effect)| effect.began.is_some());
-    begun.flat_map(|(fault, _)| fault.action.leavers()).copied().collect()
+    let leavers = faults.flat_map(|(fault, effect)| {
+        fault.action.leavers().iter().filter(|&&host| effect.began.is_some() || !world.hosts()[host].is_up())
+    });
+    leavers.copied().collect()
 }
 
 /// Opens each damaged disk in its current state. A pending sync may still replace the files that would survive a power
@@ -459,6 +481,18 @@ pub fn loses_layout(world: &World, harmed: usize, disk: &SimDisk) -> bool {
     let members = left.members();
     let outdated = members.iter().filter(|member| host_of(member.node).is_some_and(is_outdated)).count();
     2 * outdated > members.len()
+}
+
+/// Returns whether host `harmed` has the last trace of the latest decision on a layout: the layout itself or a vote for
+/// it. Without that trace, the members would decide on the same version again.
+pub fn has_last_vote(world: &World, harmed: usize) -> bool {
+    let Some(decided) = world.hosts()[harmed].placement.as_ref().map(Placement::layout) else { return false };
+    let knows = |host: usize| {
+        remains::notes(&world.hosts()[host]).is_some_and(|notes| {
+            notes.vote.accepted() == Some(decided) || notes.history.is_some_and(|it| it.newest() == decided)
+        })
+    };
+    !(0..world.hosts().len()).any(|host| host != harmed && knows(host)) && knows(harmed)
 }
 
 #[cfg(test)]

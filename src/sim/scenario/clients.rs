@@ -89,6 +89,7 @@ struct Group {
     stop: Option<Spanned<As<Duration>>>,
     think: Option<Spans>,
     rate: Option<Spanned<u32>>,
+    tags: Option<u16>,
     value_bytes: Option<Spanned<Between<u32>>>,
     value_choice: Option<ValueChoice>,
     timeout: Option<Spanned<As<Duration>>>,
@@ -160,6 +161,7 @@ fn refuse_random(group: &Group, span: Range<usize>) -> Checked<()> {
         ("stop", group.stop.is_some()),
         ("think", group.think.is_some()),
         ("rate", group.rate.is_some()),
+        ("tags", group.tags.is_some()),
         ("value_bytes", group.value_bytes.is_some()),
         ("value_choice", group.value_choice.is_some()),
         ("mix", group.mix.is_some()),
@@ -220,6 +222,7 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
         pace: pace(group, count)?,
         value_min,
         value_max,
+        tags: group.tags.unwrap_or(0),
         value_choice: match group.value_choice {
             None | Some(ValueChoice::Uniform) => plan::Choice::Uniform,
             Some(ValueChoice::Zipf) => plan::Choice::Zipf,

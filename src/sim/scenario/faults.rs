@@ -494,7 +494,8 @@ pub(super) fn swarm(typed: &Option<typed::Swarm>) -> Checked<Vec<FaultKind>> {
 pub(super) fn adversary(typed: &typed::Adversary) -> Checked<AdversaryPlan> {
     let Rate { every, lasts_min, lasts_max, .. } = rate(FaultKind::Crash, &typed.every, &typed.lasts)?;
     let aims = match &typed.aims {
-        None => Aim::ALL.to_vec(),
+        // Recorded seeds depend on the default aims, so this list must not grow.
+        None => Aim::ALL.into_iter().filter(|&aim| aim != Aim::RarePath).collect(),
         Some(names) => names.iter().map(aim).collect::<Checked<Vec<_>>>()?,
     };
     let kinds = match &typed.kinds {

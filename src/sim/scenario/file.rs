@@ -19,16 +19,17 @@ use crate::base::time::Duration;
 use crate::quorum::tally::Level;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected true, false or \"siege\"")]
+#[serde(untagged, expecting = "expected true, false, \"siege\" or \"lifecycle\"")]
 pub(super) enum Draw {
     Any(bool),
-    Only(World),
+    Only(Family),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum World {
+pub(super) enum Family {
     Siege,
+    Lifecycle,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -99,6 +100,7 @@ pub(super) struct Run {
     pub duration: Spanned<As<Duration>>,
     pub settle: Option<As<Duration>>,
     pub heal_every: Option<As<Duration>>,
+    pub list_every: Option<As<Duration>>,
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,

@@ -60,6 +60,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         settle: file.run.settle.map_or(MINUTE, |settle| settle.0),
         events_max: file.run.events_max.unwrap_or(1_000_000_000),
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },
+        list_every: file.run.list_every.map(|every| every.0).filter(|&every| every > Duration::ZERO),
         network: network(&file.network)?,
         disk: disk(&file.disk)?,
         timing: super::timing::check(file.run.timing.as_deref(), &Stage { nodes: &nodes, duration })?,

@@ -35,6 +35,8 @@ pub(super) struct Operation {
     context: Option<Context>,
     expires: Option<Spanned<As<Duration>>>,
     node: Spanned<String>,
+    #[serde(default)]
+    retries: Vec<Spanned<String>>,
 }
 
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
@@ -93,6 +95,7 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
     Ok(Listed {
         at: Instant::ZERO + at,
         node: stage.node(&operation.node)?,
+        retries: operation.retries.iter().map(|node| stage.node(node)).collect::<Checked<_>>()?,
         kind,
         key: Bytes::from(key),
         value: written(operation, kind)?,

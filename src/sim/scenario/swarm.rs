@@ -19,6 +19,7 @@ mod cluster;
 mod draft;
 pub mod draws;
 mod faults;
+mod lifecycle;
 mod members;
 mod siege;
 mod spares;
@@ -33,11 +34,12 @@ use crate::file::{self, Problem};
 
 /// The value of `draw` that selects [sieges](siege).
 const SIEGE: &str = "siege";
+/// The value of `draw` that selects [lifecycles](lifecycle).
+const LIFECYCLE: &str = "lifecycle";
 
-/// Returns whether the scenario file contains `draw = true` or `draw = "siege"`, meaning that missing values are
-/// generated from the seed.
+/// Returns whether the scenario file enables `draw`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    let kinds = [Value::Boolean(true), SIEGE.into()];
+    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into()];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
@@ -49,6 +51,10 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut draft = Draft::new(seed, given);
     if kind == Some(SIEGE.into()) {
         return draw_siege(draft, has_clients);
+    }
+    if kind == Some(LIFECYCLE.into()) {
+        lifecycle::draw(&mut draft);
+        return Ok(draft.text());
     }
     let is_storm = storm::is_storm(&draft);
     if is_storm {
@@ -73,6 +79,9 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     // simulate than a storm.
     let may_have_spares =
         spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
+    if !has_clients {
+        clients::draw_tags(&mut draft);
+    }
     faults::draw(&mut draft, duration);
     if !has_faults {
         changes::draw(&mut draft, duration, &size, may_have_spares);
@@ -128,6 +137,19 @@ mod tests {
         let read = |seed| Scenario::read(&drawn("draw = 'siege'", seed), "siege").expect("a valid scenario");
         assert!((0..100).filter(|&seed| read(seed).expect.served.is_some()).count() > 50);
         assert!(draw("draw = 'siege'\n[cluster]\nnodes = 1", 1).is_err());
+    }
+
+    #[test]
+    fn every_seed_generates_a_valid_lifecycle() {
+        for pinned in ["", "[cluster]\nnodes = 1", "[cluster]\nnodes = 2", "[run]\nduration = '1s'"] {
+            for seed in 0..if pinned.is_empty() { 100 } else { 10 } {
+                let text = drawn(&format!("draw = 'lifecycle'\n{pinned}"), seed);
+                assert_eq!(
+                    Scenario::read(&text, "drawn").err().map(|problem| problem.render("drawn", &text)),
+                    None
+                );
+            }
+        }
     }
 
     #[test]

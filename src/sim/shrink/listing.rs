@@ -1,8 +1,7 @@
 //! Converts a run into a [`Plan`], which lists all of the run's operations and faults.
 //!
-//! The plan also lists the run's timing and therefore reproduces the run, with three exceptions: the adversary's faults
-//! may be ordered differently relative to simultaneous events, retries may go to different nodes, and healed copies
-//! have different latencies.
+//! The plan also lists the run's timing and therefore reproduces the run, with two exceptions: the adversary's faults
+//! may differ in their details, and healed copies have different latencies.
 
 use std::collections::BTreeMap;
 use std::string::{String, ToString};
@@ -13,7 +12,7 @@ use toml::{Table, Value};
 
 use super::failure::Failure;
 use super::faults;
-use super::plan::{Plan, Redraw, set_span};
+use super::plan::{Plan, Redraw, list, set_span};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
@@ -23,6 +22,7 @@ use crate::sim::judge::history;
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::World;
+use crate::sim::world::fault::Fault;
 use crate::sim::world::operation::{End, Kind, Operation};
 use crate::sim::world::timing::Timing;
 
@@ -89,9 +89,11 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     let scenario = world.scenario();
     table.insert("name".into(), scenario.name.0.clone().into());
     let faults = world.faults().iter().zip(world.effects()).filter_map(|(fault, effect)| {
-        // A targeted fault starts when the adversary finds a target, not at its scheduled time.
-        let at = if fault.aim.is_some() { effect.began? } else { fault.at };
-        faults::entry(fault, at, scenario.duration, scenario.nodes.len())
+        // A targeted fault follows the event that has revealed its target. At the same moment, a listed fault would
+        // precede it. Its end must not move, because the end may reveal the next target.
+        let at = if fault.aim.is_some() { effect.began.map(|_| fault.at + Duration(1))? } else { fault.at };
+        let lasts = fault.lasts.map(|lasts| (fault.at + lasts).since(at));
+        faults::entry(&Fault { lasts, ..fault.clone() }, at, scenario.duration, scenario.nodes.len())
     });
     table.insert("fault".into(), Value::Array(faults.collect()));
     let mut groups: Vec<Table> = Vec::new();
@@ -136,19 +138,20 @@ fn operations(world: &World) -> Vec<Vec<Value>> {
     let groups = &world.scenario().clients;
     let mut listed = std::vec![Vec::new(); groups.len()];
     let mut told = BTreeMap::new();
-    let mut last_request: BTreeMap<u32, RequestId> = BTreeMap::new();
+    // Each client's last request, with its position in the group's list.
+    let mut last: BTreeMap<u32, (RequestId, usize)> = BTreeMap::new();
     for operation in world.history() {
-        let context = context(operation, &mut told);
-        // Retries are not listed, because clients retry automatically.
-        let is_retry =
-            operation.request.is_some_and(|id| last_request.insert(operation.client, id) == Some(id));
-        let mut first = 0;
-        for (plan, operations) in groups.iter().zip(&mut listed) {
-            if !is_retry && (first..first + plan.count).contains(&operation.client) {
-                operations.push(entry(operation, operation.client - first, context));
-            }
-            first += plan.count;
+        let (context, group) =
+            (context(operation, &mut told), world.clients[operation.client as usize].group);
+        let operations: &mut Vec<Value> = &mut listed[group];
+        let retried = last.get(&operation.client).filter(|(id, _)| operation.request == Some(*id));
+        if let Some(first) = retried.and_then(|&(_, at)| operations[at].as_table_mut()) {
+            list(first, "retries").push(["n", &operation.node.to_string()].concat().into());
+            continue;
         }
+        last.extend(operation.request.map(|id| (operation.client, (id, operations.len()))));
+        let first: u32 = groups[..group].iter().map(|plan| plan.count).sum();
+        operations.push(entry(operation, operation.client - first, context));
     }
     listed
 }
@@ -200,6 +203,25 @@ mod tests {
     use crate::sim::scenario::verdict::Verdict;
     use crate::sim::shrink::plan::Part;
 
+    fn failure() -> Failure {
+        Failure { verdict: Verdict::Safety, check: "none".into(), kind: "none".into(), despite_read: false }
+    }
+
+    #[test]
+    fn the_plan_for_a_run_keeps_the_nodes_of_retries_and_the_moments_of_targeted_faults() {
+        let text = "[cluster]\nnodes = 4\nrequest_timeout = '100ms'\n[run]\nduration = '5s'\nheal_every = '0s'\n\
+            [clients]\ncount = 4\nkeys = 9\nretry = 3\ntimeout = '150ms'\n\
+            [adversary]\nevery = '200ms'\naims = ['rare-path']\nkinds = ['crash']";
+        let read = |text: &str| Arc::new(Scenario::read(text, "aimed").expect("a scenario"));
+        let ended = run::run(read(text), 1, false, &mut |_| {});
+        let plan = of(&read(text), text, &ended, &failure()).text();
+        assert!(plan.contains("retries") && plan.contains("crash"));
+        let course = |ended: &Ended| {
+            Vec::from_iter(ended.world.history().iter().map(|one| (one.node, one.result.clone())))
+        };
+        assert_eq!(course(&ended), course(&run::run(read(&plan), 1, false, &mut |_| {})));
+    }
+
     /// The run includes faults and every kind of operation and context.
     #[test]
     fn the_plan_for_a_run_reproduces_its_history() {
@@ -212,13 +234,7 @@ mod tests {
         let scenario = Scenario::read(&text, "small").expect("a scenario");
         let run = |scenario: &Scenario| run::run(Arc::new(scenario.clone()), 42, false, &mut |_| {});
         let ended = run(&scenario);
-        let failure = Failure {
-            verdict: Verdict::Safety,
-            check: "none".into(),
-            kind: "none".into(),
-            despite_read: false,
-        };
-        let plan = of(&scenario, &text, &ended, &failure);
+        let plan = of(&scenario, &text, &ended, &failure());
         // The listed timing replaces the `loss` and `duplication` settings.
         let plan = plan
             .keeping(&|part| !matches!(part, Part::Setting(_, key) if key == "loss" || key == "duplication"));

@@ -230,7 +230,7 @@ pub fn set_span(table: &mut Table, key: &str, span: Duration) {
 }
 
 /// Returns the array stored under `key`, creating the array if necessary.
-fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
+pub fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
     let entry = table.entry(key).or_insert_with(|| Value::Array(Vec::new()));
     if !entry.is_array() {
         *entry = Value::Array(Vec::new());

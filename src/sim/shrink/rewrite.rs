@@ -99,6 +99,7 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     let mut plan = plan.clone();
     let number = |name: &Value| name.as_str()?.strip_prefix('n')?.parse::<usize>().ok();
     for operation in plan.groups_mut().flatten().filter_map(Value::as_table_mut) {
+        operation.remove("retries");
         if let Some(node) = operation.get("node").and_then(number) {
             operation.insert("node".into(), format!("n{}", (node - 1) % nodes + 1).into());
         }

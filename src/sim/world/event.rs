@@ -37,6 +37,8 @@ pub enum Event {
     Answer { client: u32, ordinal: u32, outcome: Option<Box<Outcome>> },
     /// A client checks whether its operation has timed out.
     Impatience { client: u32 },
+    /// The lister requests the next page of keys.
+    List,
     /// A fault starts.
     Fault { index: usize },
     /// One of the adversary's faults starts waiting for a target.
@@ -81,6 +83,7 @@ impl Event {
             Event::Order { index } => ("order", index as u64),
             Event::Copy { index } => ("copy", index as u64),
             Event::Supervise { node, .. } => ("supervise", node.into()),
+            Event::List => ("list", 0),
             Event::Calm => ("calm", 0),
             Event::Reboot { node } => ("reboot", node.into()),
         }
@@ -105,6 +108,7 @@ impl Event {
             Event::Impatience { .. } => (10, 0),
             Event::Fault { .. } => (11, 0),
             Event::Heal { .. } => (12, 0),
+            Event::List => (22, 0),
             Event::Calm => (13, 0),
             Event::Reboot { .. } => (21, 0),
             Event::Strike { .. } => (14, 0),

@@ -56,6 +56,7 @@ impl World {
             Event::Request { client, ordinal } => self.request(client, ordinal),
             Event::Answer { client, ordinal, outcome } => self.answer(client, ordinal, outcome.map(|it| *it)),
             Event::Impatience { client } => self.impatience(client),
+            Event::List => self.list(),
             // If the calm phase started early, some faults may still be queued. Skip them.
             Event::Fault { .. }
             | Event::Aim { .. }

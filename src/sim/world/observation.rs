@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::causal::dot::Dot;
+use crate::node::fact::Fact;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::layout::LayoutId;
@@ -21,6 +22,8 @@ pub enum Observation {
     Closed { host: usize },
     /// A node processed an input. `dropped_hints` is the number of hints that it reported dropping in that step.
     Stepped { host: usize, dropped_hints: u64 },
+    /// A node reported a fact, which had occurred `before` times in the run.
+    Reached { host: usize, fact: Fact, before: u64 },
     /// A node changed its view of which members are down.
     Believes { host: usize },
     /// An operator's order is due. `fault` is the index of the fault that specifies the order.

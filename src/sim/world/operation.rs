@@ -170,7 +170,7 @@ impl From<Outcome> for End {
             Outcome::Swapped { .. } => End::from(outcome.without_old_value()),
             Outcome::Rejected(why) => End::Rejected(Some(why)),
             Outcome::Unknown { .. } => End::Unknown,
-            Outcome::Listed(_) => unreachable!("simulated clients never list keys"),
+            Outcome::Listed(_) => unreachable!("only the lister lists keys"),
         }
     }
 }
@@ -253,6 +253,15 @@ impl Operation {
 
     pub fn is_write(&self) -> bool {
         self.kind != Kind::Get
+    }
+
+    /// Returns whether a write leaves its key in existence, or `None` if that depends on the key's contents or on time.
+    pub fn leaves_key(&self) -> Option<bool> {
+        match self.kind {
+            Kind::Delete => Some(false),
+            Kind::Get | Kind::Srem | Kind::Hdel | Kind::Expire => None,
+            _ => self.lifetime.is_none().then_some(true),
+        }
     }
 
     /// Returns the value that a put writes, or `None` for edits.

@@ -20,7 +20,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::format;
-use std::string::ToString;
+use std::string::{String, ToString};
 use std::sync::Arc;
 use std::vec::Vec;
 
@@ -210,7 +210,7 @@ impl Client {
         let value = value.or_else(|| self.value(plan, kind, &key));
         let id = again.map(|again| again.id).or_else(|| self.name(plan, kind));
         let node = match again {
-            Some(again) => self.another(plan, again.node),
+            Some(again) => self.listed_retry(plan, again).unwrap_or_else(|| self.another(plan, again.node)),
             None => self.node(plan),
         };
         let is_strong = plan.strong.cover(&key);
@@ -376,9 +376,9 @@ impl Client {
             drawn = drawn.saturating_sub(u64::from(weight));
             hit
         };
-        let mix = &plan.mix;
-        let mut key = Bytes::from(format!("k{number}").as_str());
-        let mut typed = |letter: char| key = Bytes::from(format!("{letter}{number}").as_str());
+        let (mix, name) = (&plan.mix, tagged(plan, number));
+        let mut key = Bytes::from(format!("k{name}").as_str());
+        let mut typed = |letter: char| key = Bytes::from(format!("{letter}{name}").as_str());
         let (kind, context, then): (_, _, &[Kind]) = match () {
             () if falls_on(mix.get) => (Kind::Get, None, &[]),
             () if falls_on(mix.update) => (Kind::Get, None, &[Kind::Put]),
@@ -408,9 +408,9 @@ impl Client {
             }
             () if falls_on(mix.lock) => return self.draw_for_lock(register_key(plan, "e", number)),
             () if falls_on(mix.own) => {
-                return self.draw_command(&format!("p{number}-c{}-{}", self.number, self.doubts), number);
+                return self.draw_command(&format!("p{name}-c{}-{}", self.number, self.doubts), number);
             }
-            () if falls_on(mix.shared) => return self.draw_command(&format!("q{number}"), number),
+            () if falls_on(mix.shared) => return self.draw_command(&format!("q{name}"), number),
             () if falls_on(mix.srem) => {
                 typed('s');
                 (Kind::Get, None, &[Kind::Srem])
@@ -468,6 +468,11 @@ impl Client {
     /// Draws a lifetime: 10 ms times a random power of two, up to about 10 s.
     fn lifetime(&mut self) -> Duration {
         Duration::from_millis(10 << self.edits.below(11))
+    }
+
+    fn listed_retry(&self, plan: &ClientPlan, again: Again) -> Option<usize> {
+        let listed = plan.script.get(self.place, self.turns.checked_sub(1)?)?;
+        listed.retries.get((plan.retry - 1 - again.left) as usize).copied()
     }
 
     /// Picks one of the plan's nodes at random, excluding `than`. If there is no other node, returns `than`.
@@ -528,12 +533,19 @@ impl Client {
     }
 }
 
+/// Returns a key's number, followed by its hash tag if it has one.
+fn tagged(plan: &ClientPlan, number: u64) -> String {
+    number
+        .checked_rem(plan.tags.into())
+        .map_or_else(|| number.to_string(), |tag| format!("{number}{{{tag}}}"))
+}
+
 /// Returns a register's key, which consists of one of the strong prefixes, a letter for the register's purpose, and a
 /// number.
 fn register_key(plan: &ClientPlan, letter: &str, number: u64) -> Bytes {
     let prefixes: Vec<&str> = plan.strong.all().collect();
     let prefix = prefixes[(number % prefixes.len() as u64) as usize];
-    Bytes::from(format!("{prefix}{letter}{number}").as_str())
+    Bytes::from(format!("{prefix}{letter}{}", tagged(plan, number)).as_str())
 }
 
 /// Returns an exponentially distributed interval between actions, so that the actions form a Poisson process. Von

@@ -23,9 +23,6 @@ use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
 use crate::storage::table::{KeyRange, TableMeta};
 
-/// The maximum number of bytes to read when testing whether a damaged block is readable. Almost all blocks are smaller.
-const PROBE_MAX: u64 = 1 << 20;
-
 impl Engine {
     /// Returns all tables with known damage, including damage found before a restart. The deepest level comes first,
     /// because that is the order in which tables must be repaired.
@@ -109,11 +106,8 @@ impl Engine {
             written.is_some_and(|job| job.inputs.contains(&table))
         };
         let is_due = |table: &&Arc<TableMeta>| self.is_suspect(table.number) && !is_replaced(table.number);
-        let mut whole = Vec::new();
-        for table in self.levels.tables().filter(is_due) {
-            let places = self.damaged.range((table.number, 0)..=(table.number, u64::MAX));
-            whole.extend(reader::intact(table, places.copied().collect(), &mut pages));
-        }
+        let whole: Vec<_> =
+            self.levels.tables().filter(is_due).flat_map(|table| self.reread(table, &mut pages)).collect();
         // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
         // recomputed.
         self.suspects = None;
@@ -125,16 +119,18 @@ impl Engine {
         whole.len()
     }
 
-    /// Returns whether any of the damage may be transient, that is, whether any block is completely unreadable. A
-    /// readable block with the wrong contents is corrupt on disk. Call [`Engine::look_again`] first.
+    /// Returns whether any of the damage may be transient. Damage is permanent only if the disk returns the block and
+    /// its contents are wrong. A successful read alone proves nothing, because errors can be intermittent.
     pub fn may_pass(&self, disk: &mut dyn Disk) -> bool {
-        self.damaged.iter().any(|(number, offset)| {
-            let Some(table) = self.levels.tables().find(|table| table.number == *number) else {
-                return false;
-            };
-            let len = table.size().saturating_sub(*offset).min(PROBE_MAX);
-            disk.read_at(table.file(), *offset, &mut alloc::vec![0; len as usize]).is_err()
-        })
+        let mut pages = Pages::new(disk, None);
+        let mut suspects = self.levels.tables().filter(|table| self.is_suspect(table.number));
+        suspects.any(|table| !self.reread(table, &mut pages).is_empty() || pages.has_failed)
+    }
+
+    /// Returns the damaged blocks of `table` that are intact now.
+    fn reread(&self, table: &Arc<TableMeta>, pages: &mut Pages) -> Vec<(u64, u64)> {
+        let places = self.damaged.range((table.number, 0)..=(table.number, u64::MAX));
+        reader::intact(table, places.copied().collect(), pages)
     }
 
     /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must

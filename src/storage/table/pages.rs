@@ -21,6 +21,8 @@ pub struct Pages<'a> {
     pub cache: Option<&'a mut Cache>,
     /// The number of bytes read from disk.
     pub read: u64,
+    /// Whether the disk has failed a read, as opposed to returning the wrong bytes.
+    pub has_failed: bool,
     /// The number of blocks that [`Pages::fetch_next`] may still add to the cache.
     pub cacheable: u32,
     /// Reusable buffers for a part before and after decompression.
@@ -30,7 +32,15 @@ pub struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub fn new(disk: &'a mut dyn Disk, cache: Option<&'a mut Cache>) -> Pages<'a> {
-        Pages { disk, cache, read: 0, cacheable: SCAN_BLOCKS, stored: Vec::new(), unpacked: Vec::new() }
+        Pages {
+            disk,
+            cache,
+            read: 0,
+            has_failed: false,
+            cacheable: SCAN_BLOCKS,
+            stored: Vec::new(),
+            unpacked: Vec::new(),
+        }
     }
 
     /// Returns the verified bytes that a handle points to. Every read from disk is verified, so the cache contains only
@@ -95,7 +105,9 @@ impl<'a> Pages<'a> {
             return Err(damaged);
         }
         let buffer = pack::room(&mut self.stored, handle.len as usize);
-        let read = self.disk.read_at(file, handle.offset, buffer).map_err(|_| damaged)?;
+        let read = self.disk.read_at(file, handle.offset, buffer);
+        self.has_failed |= read.is_err();
+        let read = read.map_err(|_| damaged)?;
         self.read += read as u64;
         let is_whole =
             read == buffer.len() && checksum(context(file, handle.offset), buffer) == handle.checksum;

@@ -77,6 +77,27 @@ fn a_deleted_count_is_not_subtracted_from_a_count_that_began_after_a_sweep() {
 }
 
 #[test]
+fn a_duplicate_is_subtracted_once_whether_a_delete_precedes_or_follows_its_withdrawal() {
+    let request = |node, number| Write { id: Some(RequestId { client: 7, number }), ..by(node) };
+    let [mut first, mut retry] = <[Siblings; 2]>::default();
+    edit(&mut first, request(1, 0), &top(Update::Count(500)));
+    edit(&mut retry, request(2, 0), &top(Update::Count(500)));
+    retry.merge(&first);
+    let mut deleted = retry.clone();
+    deleted.put(by(3), None, None);
+    assert_eq!(edit(&mut retry, by(2), &top(Update::Count(1))), 501);
+    retry.merge(&deleted);
+    assert_eq!(shown(&retry), counter(1));
+    for number in 1..=3 * RECENT_MAX as u64 {
+        assert_eq!(edit(&mut retry, request(2, number), &top(Update::Count(0))), 1);
+    }
+    deleted.merge(&retry);
+    deleted.put(by(3), None, None);
+    edit(&mut retry, by(2), &top(Update::Count(20)));
+    assert_eq!(shown(&merged(&retry, &deleted)), counter(20));
+}
+
+#[test]
 fn all_concurrent_increments_are_counted() {
     let mut a = Siblings::default();
     assert_eq!(edit(&mut a, by(1), &top(Update::Count(5))), 5);

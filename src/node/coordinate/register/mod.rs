@@ -44,7 +44,7 @@ use crate::node::message::Message;
 use crate::node::replica::Replica;
 use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
-use crate::quorum::register::{Poll, RegisterAnswer, VOUCHES_SINCE};
+use crate::quorum::register::{Poll, RegisterAnswer};
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
@@ -101,7 +101,12 @@ impl Registers {
         if !changes {
             return self.ask(key, RoundPhase::Look, ctx);
         }
-        let Some((ballot, state)) = self.hand.take(key) else { return self.ask_for_promises(key, ctx) };
+        // Replicas that have swept a deletion would refuse its ballot, and leave the outcome of the change unclear.
+        let is_swept =
+            |state: &Siblings| state.is_deleted() && state.clock().is_before(replica.store.floor_series());
+        let Some((ballot, state)) = self.hand.take(key).filter(|(_, state)| !is_swept(state)) else {
+            return self.ask_for_promises(key, ctx);
+        };
         if let Some(round) = self.rounds.get_mut(key) {
             round.ballot = ballot;
         }
@@ -215,8 +220,7 @@ impl Registers {
         if let RegisterAnswer::Holds { state, is_vote } = &mut answer
             && state.is_empty()
         {
-            *is_vote &= ctx.view.version(node).is_none_or(|version| version >= VOUCHES_SINCE)
-                && ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
+            *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);

@@ -82,6 +82,16 @@ fn store(
     let mut before = stored.siblings().map_err(|error| refuse(error, ctx))?;
     let previous = Previous::of(&before);
     before.raise_floor(stored.floor);
+    let is_plain =
+        matches!(request.command, Command::Put { context: None, .. } | Command::Delete { context: None });
+    if is_plain && stored.floor < replica.store.floor_series() {
+        // The slot has no floor because this node may lack some old writes, which a plain write has to replace.
+        match basis {
+            Basis::Data(Certainty::Stored, _) => return Ok(None),
+            Basis::Data(Certainty::Asked, _) => before.raise_floor(replica.store.floor_series()),
+            _ => {}
+        }
+    }
     let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
         return Ok(None);
     };

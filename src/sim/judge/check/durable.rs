@@ -26,7 +26,8 @@
 //! detects values that disappear too early.
 //!
 //! For edits of convergent types, and for deletes of edited keys, only the clock is checked here;
-//! [`types`](super::types) checks the values.
+//! [`types`](super::types) checks the values. A floor covers any old write, so such a key, like a register, must also
+//! still exist unless a write may have removed it.
 //!
 //! Clocks are exact sets of writes, so "covers" has neither false positives nor false negatives. No two requests for a
 //! key may share a dot.
@@ -122,7 +123,27 @@ fn check_key(
             }
         }
     }
+    if replaces_all
+        && held.is_deleted()
+        && hinted.is_empty()
+        && let Some(write) = never_removed(&writes)
+    {
+        judge(write, "vanished", &|| "lost; the key is gone, although no later write removed it".into());
+    }
     acknowledged
+}
+
+/// Returns an acknowledged write that leaves the key in existence and began after every possible removal had ended.
+fn never_removed<'a>(writes: &[&'a Operation]) -> Option<&'a Operation> {
+    let last = writes.iter().copied().rfind(|write| write.dot().is_some())?;
+    let first_try =
+        writes.iter().find(|one| one.request.is_some() && one.request == last.request).unwrap_or(&last);
+    let is_harmless = |other: &&Operation| match other.class() {
+        _ if other.leaves_key() == Some(true) => true,
+        Class::Ok => other.lifetime.is_none() && other.end < Some(first_try.start),
+        class => class == Class::Rejected,
+    };
+    writes.iter().all(is_harmless).then_some(last)
 }
 
 /// What the writes to a key could have seen when they replaced earlier versions.
@@ -268,5 +289,20 @@ mod tests {
         sample.replace_held(&context);
         let check = checked(&sample);
         assert!(!check.ok, "{check:?}");
+    }
+
+    #[test]
+    fn a_floor_does_not_hide_the_loss_of_an_edited_key() {
+        let mut sample = Sample::default();
+        let is_kept = |sample: &Sample| {
+            let swept = Sample { held: Siblings::missing(1), ..sample.clone() };
+            check(CLUSTER, &sample.history, &swept.probe(), &Ghost::default()).ok
+        };
+        sample.edit(Kind::Incr, "1");
+        assert!(!is_kept(&sample));
+        sample.write(Kind::Delete, None);
+        assert!(is_kept(&sample));
+        sample.edit(Kind::Incr, "2");
+        assert!(!is_kept(&sample));
     }
 }

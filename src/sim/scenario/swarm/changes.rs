@@ -60,11 +60,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, may_have_spares:
         let mut draws = draft.stream("changes", kind, 0);
         if percent(&mut draws, share) {
             let text = change(&Setting::of(draft, duration, size.nodes, founders), &mut draws);
-            for line in text.lines() {
-                let fault = Value::Table(line.parse().expect("a drawn fault is valid TOML"));
-                let faults = draft.made.entry("fault").or_insert_with(|| Value::Array(Vec::new()));
-                faults.as_array_mut().into_iter().for_each(|faults| faults.push(fault.clone()));
-            }
+            text.lines().for_each(|fault| draft.push("fault", fault));
         }
     }
 }

@@ -89,6 +89,14 @@ pub fn draw_commands(draft: &mut Draft, duration: Duration) {
     }
 }
 
+/// For some seeds, crowds the keys of all groups into a few slots, which then span several pages of a repair.
+pub fn draw_tags(draft: &mut Draft) {
+    let draws = &mut draft.stream("clients", "tags", 0);
+    let tags = percent(draws, 20).then(|| (String::from("tags"), number(log(draws, 1, 15))));
+    let groups = draft.made.get_mut("clients").and_then(Value::as_array_mut).into_iter().flatten();
+    groups.filter_map(Value::as_table_mut).for_each(|group| group.extend(tags.clone()));
+}
+
 struct Group<'a> {
     draft: &'a Draft,
     number: u64,

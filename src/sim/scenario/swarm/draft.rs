@@ -73,6 +73,15 @@ impl Draft {
         span.unwrap_or_else(|| draw(&mut self.stream(table, key, 0)))
     }
 
+    /// Appends a table, given as TOML, to the array `name`.
+    pub fn push(&mut self, name: &str, table: &str) {
+        if let Value::Array(tables) =
+            self.made.entry(name).or_insert_with(|| Value::Array(Default::default()))
+        {
+            tables.push(Value::Table(table.parse().expect("a drawn table is valid TOML")));
+        }
+    }
+
     pub fn get(&self, table: &str, key: &str) -> Option<&Value> {
         self.made.get(table)?.get(key)
     }

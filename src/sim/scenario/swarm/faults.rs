@@ -8,6 +8,7 @@ use super::draft::Draft;
 use super::draws::{between, log_span, percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::sim::world::fault::Aim;
 use crate::sim::world::fault::FaultKind;
 
 /// The probability of each fault kind, in percent, when the expected number of kinds per run is one.
@@ -23,6 +24,7 @@ pub fn draw(draft: &mut Draft, duration: Duration) {
         let every = log_span(draws, Duration::from_millis(200), duration);
         percent(draws, 40).then(|| span(every))
     });
+    draw_ambushes(draft, 40);
     if draft.made.contains_key("rates") {
         return;
     }
@@ -38,6 +40,20 @@ pub fn draw(draft: &mut Draft, duration: Duration) {
         }
     }
     draft.made.insert("rates".into(), rates.into());
+}
+
+/// Gives `share` percent of the worlds that have no adversary yet one that strikes nodes on rare paths.
+pub fn draw_ambushes(draft: &mut Draft, share: u32) {
+    let mut draws = draft.stream("adversary", "ambushes", 0);
+    if draft.get("adversary", "every").is_some() || !percent(&mut draws, share) {
+        return;
+    }
+    let millis = Duration::from_millis;
+    let [every, longest] =
+        [(200, 2_000), (20, 1_000)].map(|(low, high)| log_span(&mut draws, millis(low), millis(high)));
+    draft.set("adversary", "every", |_| Some(span(every)));
+    draft.set("adversary", "for", |_| Some(between(span(millis(5)), span(longest))));
+    draft.set("adversary", "aims", |_| Some(std::vec![Aim::RarePath.name()].into()));
 }
 
 fn draw_rate(draws: &mut Stream, duration: Duration) -> Table {

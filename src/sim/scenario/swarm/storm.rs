@@ -37,6 +37,10 @@ pub fn draw_settings(draft: &mut Draft) {
     let (micros, millis) = (Duration::from_micros, Duration::from_millis);
     draft.set("run", "duration", |draws| Some(span(log_span(draws, millis(2_500), millis(8_000)))));
     draft.set("run", "heal_every", |draws| percent(draws, 85).then(|| span(Duration::ZERO)));
+    draft.set("run", "list_every", |draws| {
+        let every = log_span(draws, millis(20), millis(300));
+        percent(draws, 20).then(|| span(every))
+    });
     let nodes = draft.number("cluster", "nodes", |draws| pick(draws, &[2, 3, 3, 3, 4, 4, 5, 5, 5, 6, 6]));
     draft.set("cluster", "n", |draws| Some(number(pick(draws, &[1, 2, 3, 3, 3, 3, 3, 3, 3, 5]).min(nodes))));
     draft.set("cluster", "gossip_every", |draws| Some(span(log_span(draws, millis(50), millis(250)))));

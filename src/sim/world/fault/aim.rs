@@ -20,11 +20,20 @@ pub enum Aim {
     BelievedDead,
     /// The node that is coordinating the most outstanding requests.
     Coordinator,
+    /// A node that has just reported a fact. The less often the fact has occurred, the likelier the node is to be hit.
+    RarePath,
 }
 
 impl Aim {
-    pub const ALL: [Aim; 6] =
-        [Aim::LastCopy, Aim::OnlyHint, Aim::Sync, Aim::Manifest, Aim::BelievedDead, Aim::Coordinator];
+    pub const ALL: [Aim; 7] = [
+        Aim::LastCopy,
+        Aim::OnlyHint,
+        Aim::Sync,
+        Aim::Manifest,
+        Aim::BelievedDead,
+        Aim::Coordinator,
+        Aim::RarePath,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -34,12 +43,13 @@ impl Aim {
             Aim::Manifest => "manifest",
             Aim::BelievedDead => "believed-dead",
             Aim::Coordinator => "coordinator",
+            Aim::RarePath => "rare-path",
         }
     }
 
-    /// Returns the fault kinds that are most harmful to this kind of target.
+    /// Returns the fault kinds that are most harmful to this kind of target. A repeated kind is drawn more often.
     pub fn kinds(self) -> &'static [FaultKind] {
-        use FaultKind::{Crash, Full, Partition, Pause, Rot, Slow, Stop, Wipe};
+        use FaultKind::{Crash, Error, Full, Partition, Pause, Rot, Slow, Stall, Stop, Wipe};
         match self {
             Aim::LastCopy => &[Crash, Wipe, Partition, Pause, Full, Rot],
             Aim::OnlyHint => &[Crash, Stop, Partition, Pause, Full],
@@ -47,6 +57,9 @@ impl Aim {
             Aim::Manifest => &[Crash, Stop],
             Aim::BelievedDead => &[Crash, Stop, Wipe],
             Aim::Coordinator => &[Crash, Stop, Partition, Pause, Slow],
+            Aim::RarePath => {
+                &[Crash, Crash, Crash, Stop, Partition, Partition, Pause, Stall, Full, Error, Wipe]
+            }
         }
     }
 }

@@ -48,6 +48,13 @@ impl World {
         }
     }
 
+    pub(super) fn list(&mut self) {
+        let Some(every) = self.scenario.list_every.filter(|_| !self.have_faults_ended()) else { return };
+        let (host, request) = self.lister.ask(self.seed, self.hosts.len(), self.now);
+        self.give(host, request);
+        self.queue.schedule(self.now + every, Event::List);
+    }
+
     /// Returns the latency of a client's request or response.
     pub(super) fn client_latency(&mut self, number: u32, kind: &'static str) -> Duration {
         let client = &mut self.clients[number as usize];

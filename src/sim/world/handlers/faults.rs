@@ -191,7 +191,9 @@ impl World {
     pub fn aim(&mut self, index: usize, target: Option<usize>) {
         self.waiting_aims.retain(|waiting| *waiting != index);
         if let Some(target) = target {
-            Arc::make_mut(&mut self.faults)[index].action.aim_at(target, self.hosts.len());
+            let fault = &mut Arc::make_mut(&mut self.faults)[index];
+            fault.action.aim_at(target, self.hosts.len());
+            fault.at = self.now;
             self.queue.schedule(self.now, Event::Fault { index });
         }
     }

@@ -12,6 +12,7 @@ use crate::ring::placement::Placement;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::host::{Then, supersedes};
+use crate::sim::world::lister::LISTER;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::Subject;
 use crate::sim::world::{Excess, World};
@@ -175,33 +176,7 @@ impl World {
     pub(super) fn absorb(&mut self, node: usize) {
         let mut out = mem::take(&mut self.scratch.outbox);
         let done = self.hosts[node].busy_until;
-        for fact in out.facts.drain(..) {
-            if self.scenario.expect.limit(fact) == Some(self.facts[fact as usize]) {
-                self.excesses.push(Excess { fact, host: node, at: self.now });
-            }
-            if self.facts[fact as usize] == 0 {
-                self.firsts.push((fact, self.now));
-            }
-            self.facts[fact as usize] += 1;
-            self.coverage.note(fact, &self.faults, &self.effects, self.now);
-            self.trace.word(fact as u64);
-            match fact {
-                Fact::MemberDown | Fact::MemberUp => {
-                    self.observations.push(Observation::Believes { host: node });
-                }
-                Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
-                Fact::OldCopyNoticed => self.observations.push(Observation::OldCopyNoticed { host: node }),
-                Fact::GenerationRaised => self.observations.push(Observation::Reborn { host: node }),
-                Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
-                Fact::ClusterFounded => self.observations.push(Observation::Founded),
-                Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
-                Fact::ClusterYielded => self.observations.push(Observation::Yielded),
-                Fact::LayoutAdopted | Fact::LayoutsEnded => {
-                    self.observations.push(Observation::Adopted { host: node });
-                }
-                _ => {}
-            }
-        }
+        out.facts.drain(..).for_each(|fact| self.note_fact(node, fact));
         for request in out.syncs.drain(..) {
             let then = self.hosts[node].sync(request);
             if self.hosts[node].is_struck() {
@@ -216,6 +191,11 @@ impl World {
         self.send(node, done, &mut out);
         for Reply { tag, outcome } in out.replies.drain(..) {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);
+            if client == LISTER {
+                self.trace.value(&outcome);
+                self.lister.answer(ordinal, outcome, done);
+                continue;
+            }
             self.note_acknowledgement(client, ordinal, &outcome);
             let at = done + self.client_latency(client, "response");
             self.queue.schedule(at, Event::Answer { client, ordinal, outcome: Some(outcome.into()) });
@@ -226,6 +206,36 @@ impl World {
         }
         self.scratch.outbox = out;
         self.arm(node);
+    }
+
+    fn note_fact(&mut self, node: usize, fact: Fact) {
+        let before = self.facts[fact as usize];
+        if self.scenario.expect.limit(fact) == Some(before) {
+            self.excesses.push(Excess { fact, host: node, at: self.now });
+        }
+        if before == 0 {
+            self.firsts.push((fact, self.now));
+        }
+        self.observations.push(Observation::Reached { host: node, fact, before });
+        self.facts[fact as usize] += 1;
+        self.coverage.note(fact, &self.faults, &self.effects, self.now);
+        self.trace.word(fact as u64);
+        match fact {
+            Fact::MemberDown | Fact::MemberUp => {
+                self.observations.push(Observation::Believes { host: node });
+            }
+            Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
+            Fact::OldCopyNoticed => self.observations.push(Observation::OldCopyNoticed { host: node }),
+            Fact::GenerationRaised => self.observations.push(Observation::Reborn { host: node }),
+            Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
+            Fact::ClusterFounded => self.observations.push(Observation::Founded),
+            Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
+            Fact::ClusterYielded => self.observations.push(Observation::Yielded),
+            Fact::LayoutAdopted | Fact::LayoutsEnded => {
+                self.observations.push(Observation::Adopted { host: node });
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn synced(&mut self, node: usize, sync: u64) {

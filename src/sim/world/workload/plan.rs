@@ -15,6 +15,8 @@ use crate::sim::world::workload::script::Script;
 pub struct ClientPlan {
     pub count: u32,
     pub keys: u64,
+    /// The number of hash tags that the keys share, or zero if they have none.
+    pub tags: u16,
     /// The key distribution.
     pub choice: Choice,
     /// The time at which the clients start. By then, the cluster should have formed.

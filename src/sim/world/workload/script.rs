@@ -50,6 +50,8 @@ pub struct Listed {
     pub at: Instant,
     /// The 0-based index of the node that receives the operation.
     pub node: usize,
+    /// The nodes that receive the first retries. Further retries go to random nodes.
+    pub retries: Vec<usize>,
     pub kind: Kind,
     pub key: Bytes,
     /// The value, or `None` if the operation writes no value or leaves the choice to the client.

@@ -23,6 +23,7 @@ fn plan() -> ClientPlan {
         start: Instant::ZERO,
         stop: Instant(u64::MAX),
         pace: Pace::Closed { min: Duration::ZERO, max: Duration::from_millis(1) },
+        tags: 0,
         value_min: 4,
         value_max: 20,
         value_choice: Choice::Uniform,
