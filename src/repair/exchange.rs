@@ -209,10 +209,10 @@ pub fn respond(
             response.actions.push(Action::Supply { pass, part, wanted });
         }
         Exchange::Transferred { page, .. } => {
-            response.actions.push(Action::Receive(page, PageFloor::default()))
+            response.actions.push(Action::Receive(page, PageFloor::default()));
         }
         Exchange::TransferredWithFloor { page, floor, .. } => {
-            response.actions.push(Action::Receive(page, floor))
+            response.actions.push(Action::Receive(page, floor));
         }
         Exchange::Census { series, hashes, .. } => {
             let equal = hashes.iter().filter(|&&(group, hash)| forest.group(group, shared) == Some(hash));

@@ -106,6 +106,7 @@ impl SourceFloors {
 
     /// Returns `news` without the writes that an earlier page has proved to be deleted, or `None` if it has no such
     /// writes.
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "only a closure accepts every lifetime")]
     pub fn screen(
         &self,
         key: &Bytes,
