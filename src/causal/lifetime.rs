@@ -31,9 +31,18 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the expiry time of the key as a whole. The parts of a convergent type expire with the key.
     pub fn until(&self) -> Option<WallTime> {
-        let last = self.versions().iter().max_by_key(|version| (version.stamp, version.dot));
-        // A delete does not take away the expiry time of the parts that have survived it.
-        match last.filter(|version| version.value.is_some()) {
+        // A counter builds on the newest value, even if a delete hides that value.
+        let is_counter = self
+            .parts()
+            .iter()
+            .any(|part| part.field.is_none() && matches!(part.content, PartContent::Counted(_)));
+        let versions = self.versions().iter().filter(|version| !is_counter || version.value.is_some());
+        let last = versions.max_by_key(|version| (version.stamp, version.dot));
+        // A later set or hash owes nothing to the value, and a delete does not take away the expiry time of the parts
+        // that have survived it.
+        let is_outlived =
+            |version: &Version<V>| !is_counter && self.live_parts().any(|part| part.stamp > version.stamp);
+        match last.filter(|version| version.value.is_some() && !is_outlived(version)) {
             Some(version) => self.version_until(version),
             None => self.last_change().and_then(|(_, until)| until),
         }
@@ -50,9 +59,13 @@ impl<V: Value> SiblingsOf<V> {
     }
 
     fn has_live_parts(&self) -> bool {
-        let is_value =
-            |part: &TypedPart| !matches!(part.content, PartContent::Cleared(_) | PartContent::Expires(_));
-        self.parts().iter().any(is_value)
+        self.live_parts().next().is_some()
+    }
+
+    fn live_parts(&self) -> impl Iterator<Item = &TypedPart> {
+        self.parts()
+            .iter()
+            .filter(|part| !matches!(part.content, PartContent::Cleared(_) | PartContent::Expires(_)))
     }
 
     /// Returns whether any of the key's data has expired by `now`.

@@ -300,6 +300,21 @@ impl<V: Value> SiblingsOf<V> {
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
     }
 
+    /// Like [`SiblingsOf::beside`], but for the plain write `dot`, which has already been merged here. Returns `None`
+    /// unless all other data is older, because a later write may have built on this one.
+    pub fn missed_by(&self, dot: Dot) -> Option<Siblings> {
+        let own = self.versions.iter().find(|version| version.dot == dot)?;
+        let versions = self.versions.iter().filter(|other| other.dot != dot).map(|other| other.stamp);
+        let latest = versions
+            .chain(self.parts.iter().filter(|part| !part.is_record()).map(|part| part.stamp))
+            .max()?;
+        (latest < own.stamp).then(|| Siblings {
+            clock: self.clock.clone(),
+            parts: self.parts.clone(),
+            ..Siblings::EMPTY
+        })
+    }
+
     /// Returns an owned copy of the siblings.
     pub fn to_owned(&self) -> Siblings {
         let versions = self.versions.iter().map(Version::to_owned).collect();

@@ -144,6 +144,9 @@ struct Restore {
     /// cluster, pass the same number on every node. `kvnode backup` prints the number.
     #[arg(long, value_name = "NUMBER")]
     layout: Option<u32>,
+    /// Confirm that no other node has newer data. Required if the backup was taken while this node was alone.
+    #[arg(long)]
+    whole_cluster: bool,
     #[command(flatten)]
     settings: Settings,
     /// Print a single JSON object instead of text.
@@ -216,7 +219,9 @@ pub fn main() -> ExitCode {
             print(tls.remote(&node).and_then(|node| backup::run(&node, &target, json)))
         }
         Command::Restore(typed) => match typed.settings.load(config::read) {
-            Ok(config) => print(restore::run(&typed.backup, &config, typed.layout, typed.json)),
+            Ok(config) => {
+                print(restore::run(&typed.backup, &config, typed.layout, typed.whole_cluster, typed.json))
+            }
             Err(report) => refuse(&report),
         },
         Command::Secret => secret(),

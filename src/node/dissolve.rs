@@ -10,26 +10,50 @@
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
 use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
+
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
-use crate::storage::OnDamage;
+use crate::storage::{OnDamage, ReadError};
 
-/// Prepares all keys and hints for a cluster with the given strong prefixes, then syncs the result. After an error, the
-/// node can remain in its own cluster and try again.
+/// The keys and hints that have to be renumbered or dropped.
+pub struct Due {
+    keys: Vec<Bytes>,
+    hints: Vec<(NodeId, Bytes)>,
+}
+
+/// Finds the readable keys and hints that have to be prepared for a cluster with the given strong prefixes.
+pub fn survey(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<Due, ReadError> {
+    let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
+    replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |_, engine_key, value| {
+        if let Some((_, key)) = keyspace::parse_data_key(engine_key)
+            && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
+        {
+            keys.push(Bytes::new(key));
+        }
+        true
+    })?;
+    let hints = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong))?;
+    Ok(Due { keys, hints })
+}
+
+/// Prepares the keys and hints, then syncs the result. After an error, the node can remain in its own cluster and try
+/// again.
 pub fn prepare(
+    due: Due,
     strong: &StrongPrefixes,
     hints: &mut Hints,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    prepare_keys(strong, replica, ctx)?;
-    prepare_hints(strong, hints, replica, ctx)?;
+    prepare_keys(&due.keys, strong, replica, ctx)?;
+    prepare_hints(due.hints, strong, hints, replica, ctx)?;
     let store = &mut replica.store;
     promises::forget_swept_series(store, ctx.disk)?;
     Floor::default().record(&mut store.engine, ctx.disk)?;
@@ -37,19 +61,13 @@ pub fn prepare(
     Ok(store.engine.sync_now(ctx.disk)?)
 }
 
-fn prepare_keys(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<(), StoreError> {
-    let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
-    let scanned =
-        replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |_, engine_key, value| {
-            if let Some((_, key)) = keyspace::parse_data_key(engine_key)
-                && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
-            {
-                keys.push(Bytes::new(key));
-            }
-            true
-        });
-    scanned.map_err(|_| StoreError::Damaged)?;
-    for key in &keys {
+fn prepare_keys(
+    keys: &[Bytes],
+    strong: &StrongPrefixes,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Result<(), StoreError> {
+    for key in keys {
         let held = replica.store.load(key, ctx.disk)?;
         if let Some(next) = prepared(key, &held, strong) {
             replica.store.save(key, Previous::of(&held), &next, ctx.disk)?;
@@ -64,13 +82,13 @@ fn prepare_keys(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Contex
 }
 
 fn prepare_hints(
+    due: Vec<(NodeId, Bytes)>,
     strong: &StrongPrefixes,
     hints: &mut Hints,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    let due = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong));
-    for (target, key) in due.map_err(|_| StoreError::Damaged)? {
+    for (target, key) in due {
         let kept = hint_store::load(&mut replica.store, target, &key, ctx.disk)?;
         if let Some(next) = prepared(&key, &kept, strong) {
             hints.replace(target, &key, next, replica, ctx)?;

@@ -19,6 +19,13 @@ macro_rules! facts {
                     $(Fact::$variant => $name,)+
                 }
             }
+
+            /// Describes the event.
+            pub const fn about(self) -> &'static str {
+                match self {
+                    $(Fact::$variant => concat!($($doc),+).trim_ascii(),)+
+                }
+            }
         }
     };
 }
@@ -129,10 +136,10 @@ SweptDropped = "swept_dropped",
     GenerationRaised = "generation_raised",
     /// A member or a layout proved that a node's disk lacks writes that were once durable on it.
     OldCopyNoticed = "old_copy_noticed",
-/// A node could not read the record of the slots that it had received, so it compared all its data again.
-ReceiptUnreadable = "receipt_unreadable",
-/// The rebuild of a lost disk has to wait for some slots, because a source has met read errors in them.
-RebuildPostponed = "rebuild_postponed",
+    /// A node could not read the record of the slots that it had received, so it compared all its data again.
+    ReceiptUnreadable = "receipt_unreadable",
+    /// The rebuild of a lost disk has to wait for some slots, because a source has met read errors in them.
+    RebuildPostponed = "rebuild_postponed",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",
     /// A node recovered all its data from the other replicas after its disk had been lost or replaced with an old copy.
@@ -387,4 +394,6 @@ RebuildPostponed = "rebuild_postponed",
     ResizeReversed = "resize_reversed",
     /// A busy replica found that a single slot accounted for most of its requests.
     SlotHot = "slot_hot",
+    /// A node could not read a table, and began to wait for the read errors to pass before it repairs the table.
+    RepairDeferred = "repair_deferred",
 }

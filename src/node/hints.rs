@@ -26,12 +26,14 @@ use crate::quorum::write::Ack;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
-use crate::storage::{KeyRange, Position, ReadError};
+use crate::storage::{Position, ReadError};
 
 /// The hints stored on this node's disk, along with the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
 pub struct Hints {
     index: HintIndex,
+    /// Whether damage may have kept some hints out of the index.
+    is_partial: bool,
     handoffs: BTreeMap<OpId, Handoff>,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
     swept: Option<(u32, u64)>,
@@ -54,17 +56,26 @@ impl Hints {
     /// Indexes the hints left on disk by a previous run.
     pub fn open(store: &mut Store, disk: &mut dyn Disk) -> Result<Hints, ReadError> {
         let mut index = HintIndex::default();
-        let (first, last) = keyspace::hint_range();
-        let all = KeyRange { first: Bytes::from(first), last: Bytes::from(last) };
-        hint_store::index(&mut index, &all, store, disk)?;
-        Ok(Hints { index, handoffs: BTreeMap::new(), swept: None })
+        hint_store::index(&mut index, store, disk)?;
+        Ok(Hints { index, is_partial: store.engine.is_damaged(), handoffs: BTreeMap::new(), swept: None })
     }
 
-    /// Indexes the hints in a key range that was unreadable at startup because of damage.
-    pub fn find(&mut self, range: &KeyRange, replica: &mut Replica, ctx: &mut Context) {
-        let known = self.index.len();
-        // On error, the remaining hints are picked up at the next restart.
-        let _ = hint_store::index(&mut self.index, range, &mut replica.store, ctx.disk);
+    /// Indexes the hints that damage may have hidden since startup, once no known damage affects any hints.
+    pub fn find(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        if !self.is_partial {
+            return;
+        }
+        let (store, known, (from, to)) = (&mut replica.store, self.index.len(), keyspace::hint_range());
+        let damage = store.engine.suspects(ctx.disk);
+        if damage
+            .iter()
+            .flat_map(|table| &table.ranges)
+            .any(|range| *range.first < *to && *from <= *range.last)
+        {
+            return;
+        }
+        self.is_partial = hint_store::index(&mut self.index, store, ctx.disk).is_err()
+            || store.engine.suspects(ctx.disk) != damage;
         if self.index.len() > known {
             self.swept = None;
             ctx.fact(Fact::HintFound);
@@ -76,7 +87,7 @@ impl Hints {
     pub fn has_delivered(&mut self, series: u32) -> bool {
         self.swept.take_if(|(swept, _)| *swept != series);
         let &mut (_, version) = self.swept.get_or_insert((series, self.index.version()));
-        !self.index.owes(version)
+        !self.is_partial && !self.index.owes(version)
     }
 
     /// Forgets which hints a sweep is waiting for, because another cluster numbers its series independently.
@@ -431,10 +442,10 @@ impl Hints {
 }
 
 /// Returns the recipients of the hint for `target` and `key`, or `None` if the hint has to wait. If `target` is a
-/// replica of the key under the newest layout, it is the only recipient. If `target` is no longer a replica, its
-/// successor is. Without a successor, this node applies the hint itself if it is a replica. Any other replica may have
-/// the write already, so handing the hint to just one of them could leave one copy fewer. The hint therefore goes to
-/// all usable replicas, which must form a majority.
+/// replica of the key under the newest layout, it is the only recipient. Otherwise, this node applies the hint itself
+/// if it is the target's successor, or if it is a replica and there is no successor. Any other replica may have the
+/// write already, if only as a hint, so handing the hint to just one of them could leave one copy fewer. The hint
+/// therefore goes to all usable replicas, which must form a majority and include the successor.
 ///
 /// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
 /// slot's data to the new replicas. The hinted write would then be lost when the replica removed the slot's data at the
@@ -451,10 +462,11 @@ fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> O
     // If several changes overlap, a node may gain the slot in one and lose it in the next.
     let successor = rank.and_then(|rank| kept.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
     let successor = successor.or(Some(ctx.me()).filter(|&me| placement.keeps(me, slot)));
-    let eligible: PerReplica<NodeId> =
-        successor.map_or_else(|| kept.collect(), |node| [node].into_iter().collect());
-    let usable: PerReplica<NodeId> = eligible.iter().copied().filter(|&node| ctx.usable(node)).collect();
-    (2 * usable.len() > eligible.len()).then_some(usable)
+    if successor == Some(ctx.me()) {
+        return Some([ctx.me()].into_iter().collect());
+    }
+    let usable: PerReplica<NodeId> = kept.clone().filter(|&node| ctx.usable(node)).collect();
+    (2 * usable.len() > kept.count() && successor.is_none_or(|node| ctx.usable(node))).then_some(usable)
 }
 
 /// Reads a hint, or returns `None` if it is damaged. A damaged hint stays on disk; other nodes usually hold the same
@@ -628,7 +640,7 @@ mod tests {
     /// A node that loses a slot may already have sent the slot's data to other nodes. The node removes its own copy
     /// when the layout change completes, so a hint that arrives in the meantime would be lost.
     #[test]
-    fn hints_for_nodes_that_lose_the_slot_go_to_their_successors() {
+    fn hints_for_nodes_that_lose_the_slot_go_to_all_new_replicas() {
         let mut bench = Bench::new(9);
         let before = bench.placement.layout().clone();
         let members = before.members().iter().filter(|member| member.node.0 != 2 && member.node.0 != 3);
@@ -650,7 +662,7 @@ mod tests {
         keep(&mut hints, &mut bench, NodeId(3), &key);
         bench.act(|replica, ctx| hints.round(replica, ctx));
         let to: BTreeSet<NodeId> = bench.sent().into_iter().map(|(to, _)| to).collect();
-        assert!(to.len() == 2 && to.iter().all(|&node| bench.placement.gains(node, slot_of(&key))), "{to:?}");
+        assert!(to.len() == 3 && to.iter().all(|&node| bench.placement.keeps(node, slot_of(&key))), "{to:?}");
     }
 
     #[test]
@@ -699,5 +711,21 @@ mod tests {
         let (key, placement) = (bench.key(false), bench.placement.clone());
         let to = bench.act(|_, ctx| heirs(NodeId(77), &key, &placement, ctx)).expect("all nodes are up");
         assert_eq!(to.to_vec(), bench.others(&key));
+    }
+
+    #[test]
+    fn a_sweep_waits_for_hints_that_were_unreadable_at_startup() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(false);
+        let target = bench.others(&key)[0];
+        keep(&mut hints(&mut bench), &mut bench, target, &key);
+        let table = bench.restart_without_table();
+        let mut hints = hints(&mut bench);
+        bench.return_table(table);
+        assert!(hints.is_empty() && !hints.has_delivered(2));
+        bench.act(|replica, ctx| hints.find(replica, ctx));
+        assert!(hints.len() == 1 && !hints.has_delivered(2));
+        bench.act(|replica, ctx| hints.forget(target, &key, replica, ctx));
+        assert!(hints.has_delivered(2));
     }
 }

@@ -47,7 +47,7 @@ pub fn adopt(
     if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
         if at.dissolve(&history.newest().strong, ctx).is_err() {
-            // The disk is full or too slow. The next gossip message from the other cluster triggers another attempt.
+            // The disk is full, slow or unreadable. The next gossip from the other cluster triggers another attempt.
             return Ok(());
         }
     }

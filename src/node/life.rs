@@ -119,6 +119,9 @@ pub fn begin_after_loss(
     cluster.witness.reborn(&shared.identity, &mut at.replica.store, env.disk);
     cluster.reborn(&shared.identity);
     at.repair.rebuild.restart();
+    // The rebuild overwrites the record of any floor that the sweep is about to adopt. The present floor stays, because
+    // it is true of this disk and keeps out the stale values of another old copy.
+    at.repair.sweep.relocate();
     at.replica.completeness.clear(&mut at.replica.store, env.disk);
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())

@@ -75,6 +75,8 @@ chosen_limits! {
     /// Bytes of memory for the data refetched for a damaged table. More extensive damage requires operator
     /// intervention.
     refetch_memory: usize = 256 << 20, 67_108_864 to u32::MAX;
+    /// Milliseconds for which a block must stay unreadable before a repair may replace it.
+    read_errors_millis: u64 = 60_000, 0 to 3_600_000;
 }
 
 /// Returns all the limits that are set independently on each node.

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
 use crate::node::context::Context;
@@ -135,9 +136,8 @@ impl Mechanisms {
             Timer::Duplicate => self.duplicates.round(&mut self.replica.store, ctx),
             Timer::Rebuild => self.repair.rebuild.round(&mut self.replica, ctx),
             Timer::Exchange => {
-                for range in self.repair.round(&mut self.replica, ctx) {
-                    self.hints.find(&range, &mut self.replica, ctx);
-                }
+                self.repair.round(&mut self.replica, ctx);
+                self.hints.find(&mut self.replica, ctx);
             }
             Timer::Handoff => self.hints.round(&mut self.replica, ctx),
             Timer::Expiry => {
@@ -153,9 +153,8 @@ impl Mechanisms {
             Timer::Reclaim => self.replica.reclaim_urgently(ctx),
             Timer::Reserve => self.replica.restore_reserve(ctx),
             Timer::Count => {
-                for range in self.repair.recount.count(&mut self.replica, ctx) {
-                    self.hints.find(&range, &mut self.replica, ctx);
-                }
+                self.repair.recount.count(&mut self.replica, ctx);
+                self.hints.find(&mut self.replica, ctx);
             }
             Timer::SaveTrees => Recount::save(&mut self.replica, ctx),
             Timer::Transfer => self.repair.resume(&self.replica, ctx),
@@ -218,10 +217,25 @@ impl Mechanisms {
             // The batch that is being written would arrive unprepared.
             return Err(StoreError::Overloaded);
         }
+        // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
+        let until = self
+            .coordinator
+            .suspended_until
+            .unwrap_or(ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis));
+        let must_wait = |replica: &Replica, ctx: &mut Context| {
+            ctx.now.mono < until && replica.store.engine.may_pass(ctx.disk)
+        };
+        let due = (!must_wait(&self.replica, ctx)).then(|| dissolve::survey(strong, &mut self.replica, ctx));
+        let Some(Ok(due)) = due.filter(|_| !must_wait(&self.replica, ctx)) else {
+            self.coordinator.suspended_until = Some(until);
+            return Err(StoreError::Damaged);
+        };
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
         self.hints.leave_cluster();
-        dissolve::prepare(strong, &mut self.hints, &mut self.replica, ctx)
+        dissolve::prepare(due, strong, &mut self.hints, &mut self.replica, ctx)?;
+        self.coordinator.suspended_until = None;
+        Ok(())
     }
 
     /// Adapts the mechanisms when the layouts in force change.
@@ -230,10 +244,7 @@ impl Mechanisms {
         replica.completeness.relocate(before, &mut replica.store, ctx);
         let series = replica.store.floor.series();
         replica.store.floor.place(replica.completeness.complete_slots(series, ctx));
-        if series > 0 {
-            // A restart derives the slots again, but a reader of the disk alone depends on the recorded ones.
-            replica.store.floor.record(&mut replica.store.engine, ctx.disk).ok();
-        }
+        replica.store.record_floor(ctx.disk);
         repair.sweep.relocate();
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {
             replica.numbering.gain();

@@ -151,7 +151,8 @@ impl Message {
             Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
             Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
             Message::Exchange(page) => {
-                matches!(**page, Exchange::TransferredWithFloor { .. }).then_some(FLOORS_SINCE)
+                matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
+                    .then_some(FLOORS_SINCE)
             }
             _ => None,
         }

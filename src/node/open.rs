@@ -88,8 +88,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     Recount::save(&mut at.replica, ctx);
-    let series = at.replica.store.floor.series();
-    at.replica.store.floor.place(at.replica.completeness.complete_slots(series, ctx));
+    at.replica.completeness.restore_floor(&mut at.replica.store, ctx);
     Ok((shared, cluster, at))
 }
 

@@ -226,6 +226,12 @@ impl Look<'_> {
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
     }
 
+    /// Returns whether this node could force a layout without the [missing](Self::missing_majority) nodes.
+    pub fn may_force(self) -> bool {
+        let (me, gone) = (self.shared.identity.node, self.missing_majority());
+        self.placement().is_some_and(|placement| force::basis(&gone, me, placement.history()).is_some())
+    }
+
     /// Returns whether `node` is unresponsive and may have the only copy of a write that a majority acknowledged.
     pub fn needs_force(self, node: NodeId) -> bool {
         let Some(placement) = self.placement().filter(|_| !self.is_usable(node)) else { return false };

@@ -11,7 +11,7 @@ use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Actor;
 use crate::causal::siblings::Siblings;
-use crate::disk::{Disk, DiskError, FileName, SyncTarget};
+use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::member::gossip::{Card, Gossip, News, Standing};
 use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
@@ -126,6 +126,24 @@ impl Bench {
             let pending = core::iter::from_fn(|| replica.next_durable(durable));
             pending.map(|Pending { to, reply }| (to, reply)).collect()
         })
+    }
+
+    /// Reopens the store, which moves its data to a table, and makes that table unreadable.
+    pub fn restart_without_table(&mut self) -> FileName {
+        self.sync();
+        let (engine, _) =
+            Engine::open(self.shared.config.storage.clone(), &mut self.disk).expect("an intact store");
+        let files = self.disk.list().expect("the disk works");
+        let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
+        self.disk.publish(table, FileName { kind: FileKind::Temp, ..table }).expect("the file exists");
+        self.replica.store = Store::new(engine, usize::MAX, &mut self.disk).expect("damage is skipped");
+        table
+    }
+
+    /// Makes the table readable again.
+    pub fn return_table(&mut self, table: FileName) {
+        self.disk.publish(FileName { kind: FileKind::Temp, ..table }, table).expect("the file exists");
+        assert_eq!(self.replica.store.engine.look_again(&mut self.disk), 1);
     }
 
     pub fn pass(&mut self, span: Duration) {

@@ -144,8 +144,10 @@ impl Replicas {
             Level::All => Threshold::nodes(set, set.count_ones() as u8),
             Level::Count(count) => Threshold::nodes(set, count),
             Level::LocalQuorum => {
-                let local = self.local & set;
-                Threshold::nodes(local, if local == 0 { 0 } else { majority(local) })
+                // During a layout change, one set may have no local replica. It still needs a quorum, because it either
+                // has the old data or is about to have the only copies.
+                let asked = if self.local & set == 0 { set } else { self.local & set };
+                Threshold::nodes(asked, majority(asked))
             }
             Level::EachQuorum => {
                 let zones = self.zones.iter().map(|&zone| zone & set).filter(|&zone| zone != 0);

@@ -75,6 +75,8 @@ pub enum Exchange {
     Compared { last: Slot, is_strained: bool },
     /// Like `Transferred`, but also shows which of the missing keys have been deleted.
     TransferredWithFloor { layout: u64, page: TransferPage, floor: PageFloor },
+    /// Like `Content`, but also shows which of the missing keys have been deleted.
+    ContentWithFloor { layout: u64, content: Content, floor: PageFloor },
 }
 
 /// A page of a transfer, and the state of the replica that sent it.
@@ -108,7 +110,7 @@ pub enum Action {
     /// Send the peer all data in this key range, but only for slots that both nodes replicate.
     Gather(Part),
     /// Collect the peer's data for a key range that is damaged on this node.
-    Take(Content),
+    Take(Content, PageFloor),
     /// Record that the peer's data in these groups matches this node's.
     Agree { series: u32, groups: u128 },
     /// Send the peer a page of data from its missing slots.
@@ -162,13 +164,12 @@ pub fn respond(
     rng: &mut Stream,
     message: Exchange,
 ) -> Result<Response, Refused> {
-    if !message.is_valid() {
-        return Err(Refused::Malformed);
-    }
+    message.is_valid().then_some(()).ok_or(Refused::Malformed)?;
     let mut response = Response::default();
     match message {
         Exchange::Groups { layout: theirs, .. }
         | Exchange::Refetch { layout: theirs, .. }
+        | Exchange::ContentWithFloor { layout: theirs, .. }
         | Exchange::Content { layout: theirs, .. }
         | Exchange::Census { layout: theirs, .. }
         | Exchange::Agreed { layout: theirs, .. }
@@ -191,20 +192,21 @@ pub fn respond(
             response.actions.push(Action::Proceed { last, is_strained });
         }
         Exchange::Leaves(theirs) => {
-            for (slot, theirs) in theirs.into_iter().filter(|&(slot, _)| shared(slot)) {
-                let ours = forest.leaves(slot);
-                let differing =
-                    (0u8..).zip(ours.iter().zip(&theirs)).filter(|(_, (ours, theirs))| ours != theirs);
-                let spans: Vec<Span> = differing.map(|(leaf, _)| Span { slot, leaf, after: None }).collect();
-                response.actions.extend((!spans.is_empty()).then_some(Action::List(spans)));
-            }
+            let spans =
+                theirs.iter().filter(|&&(slot, _)| shared(slot)).map(|it| differing_leaves(forest, it));
+            response.actions.extend(spans.filter(|spans| !spans.is_empty()).map(Action::List));
         }
         Exchange::Keys(page) if shared(page.span.slot) => response.actions.push(Action::Compare(page)),
         Exchange::More(span) if shared(span.slot) => response.actions.push(Action::List([span].into())),
         Exchange::Want { slot, keys } if shared(slot) => response.actions.push(Action::Send { slot, keys }),
         Exchange::Keys(_) | Exchange::More(_) | Exchange::Want { .. } => {}
         Exchange::Refetch { part, .. } => response.actions.push(Action::Gather(part)),
-        Exchange::Content { content, .. } => response.actions.push(Action::Take(content)),
+        Exchange::Content { content, .. } => {
+            response.actions.push(Action::Take(content, PageFloor::default()));
+        }
+        Exchange::ContentWithFloor { content, floor, .. } => {
+            response.actions.push(Action::Take(content, floor));
+        }
         Exchange::Transfer { pass, part, wanted, .. } => {
             response.actions.push(Action::Supply { pass, part, wanted });
         }
@@ -215,14 +217,27 @@ pub fn respond(
             response.actions.push(Action::Receive(page, floor));
         }
         Exchange::Census { series, hashes, .. } => {
-            let equal = hashes.iter().filter(|&&(group, hash)| forest.group(group, shared) == Some(hash));
-            let groups = equal.fold(0, |groups, &(group, _)| groups | 1 << group);
+            let groups = equal_groups(forest, shared, &hashes);
             response.messages.push(Exchange::Agreed { layout, series, groups });
         }
         Exchange::Agreed { series, groups, .. } => response.actions.push(Action::Agree { series, groups }),
     }
     assert!(response.messages.len() <= 1 && response.actions.len() <= COMPARED_SLOTS_MAX);
     Ok(response)
+}
+
+fn differing_leaves(forest: &Forest, &(slot, theirs): &(Slot, [u64; LEAVES])) -> Vec<Span> {
+    let pairs = (0u8..).zip(forest.leaves(slot).into_iter().zip(theirs));
+    pairs
+        .filter(|(_, (ours, theirs))| ours != theirs)
+        .map(|(leaf, _)| Span { slot, leaf, after: None })
+        .collect()
+}
+
+/// Returns a bitmap of the groups whose hashes match.
+fn equal_groups(forest: &Forest, shared: &dyn Fn(Slot) -> bool, hashes: &[(u8, u64)]) -> u128 {
+    let equal = hashes.iter().filter(|&&(group, hash)| forest.group(group, shared) == Some(hash));
+    equal.fold(0, |groups, &(group, _)| groups | 1 << group)
 }
 
 fn roots_of_differing(
@@ -272,7 +287,9 @@ impl Exchange {
     /// Returns the stored data in a page, or nothing for any other message.
     pub fn entries(&self) -> &[(Bytes, Arc<Siblings>)] {
         match self {
-            Exchange::Content { content, .. } => &content.entries,
+            Exchange::Content { content, .. } | Exchange::ContentWithFloor { content, .. } => {
+                &content.entries
+            }
             _ => self.transferred().map_or(&[], |page| &page.content.entries),
         }
     }
@@ -327,6 +344,9 @@ impl Exchange {
             }
             Exchange::Refetch { part, .. } => part.is_well_formed(),
             Exchange::Content { content, .. } => content.is_well_formed(),
+            Exchange::ContentWithFloor { content, floor, .. } => {
+                content.is_well_formed() && floor.is_well_formed()
+            }
             Exchange::Agreed { .. } | Exchange::Compared { .. } => true,
             Exchange::Transfer { part, wanted, .. } => {
                 part.is_well_formed() && wanted.is_well_formed(part.from.0)

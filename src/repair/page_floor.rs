@@ -1,4 +1,4 @@
-//! [`PageFloor`]: what the absence of a key from a transfer's page means.
+//! [`PageFloor`]: what the absence of a key from a page of a transfer or a refetch means.
 //!
 //! After a sweep, only a replica's floor still shows that a key has been deleted. An old copy of a disk may hold the
 //! deleted value, and so may the older tables beneath a damaged block. If a transfer moved only values, such a value

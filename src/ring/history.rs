@@ -80,7 +80,9 @@ impl History {
     /// the last digits of the current version and the rank of `by` among the current members. The two sides of a
     /// partition therefore force different versions, unless they start a multiple of [`ORIGINS`] versions apart.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
-        let (version, rank) = (self.newest().version, self.newest().nodes().position(|node| node == by)?);
+        // Departing members rank after the current ones.
+        let (version, rank) =
+            (self.newest().version, self.newest().nodes().chain(self.nodes()).position(|node| node == by)?);
         let era = (version / ERA / ORIGINS + 2 + rank as u32) * ORIGINS + version % ORIGINS;
         next.version = era.checked_mul(ERA)?;
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))

@@ -18,6 +18,7 @@ pub mod chances;
 pub mod diagram;
 pub mod drawing;
 pub mod explanation;
+mod files;
 pub mod narrative;
 pub mod needed;
 pub mod outage;

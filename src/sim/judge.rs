@@ -48,7 +48,7 @@ use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, OpId};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::token::slot_of;
@@ -176,8 +176,8 @@ impl Judge {
             && (!is_alone || scenario.unrestricted && !is_damage)
             && (majority == Majority::Kept || is_forcible)
             // The loss of a single disk must be survivable, even that of a founder that has decided alone.
-&& (is_damage || self.ghost.is_quiet() || !ghost::has_last_vote(world, *host))
-&& !ghost::loses_layout(world, *host, disk);
+            && (is_damage || self.ghost.is_quiet() || !ghost::has_last_vote(world, *host))
+            && !ghost::loses_layout(world, *host, disk);
         if allowed {
             // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
             // earlier.
@@ -287,7 +287,9 @@ impl Judge {
     fn rewriting(&mut self, world: &World, host: usize) {
         self.audit.audit(world.hosts(), world.now());
         self.ghost.note_renewal(host);
-        if world.has_failed_reads(host) {
+        // A node must outwait brief errors. The margin allows for a clock that runs fast.
+        let wait = Duration::from_millis(world.hosts()[host].config().limits.read_errors_millis / 2);
+        if world.has_failed_reads(host, wait) {
             // The disk does not show which blocks have failed, so any write that only this node holds may be lost.
             let mut lost = self.ghost.lost(world, Some((host, &SimDisk::new())));
             // One of two replicas has to outwait its errors unless the other vouches for its own data, and the other

@@ -141,6 +141,8 @@ pub struct Engine {
     journal: Option<Journal>,
     log_sync: Option<SyncRequest>,
     manifest: Manifest,
+    /// Whether the edit of an ingestion has yet to be [pinned](Engine::pin_ingestions).
+    has_unpinned: bool,
     /// The manifest sync in progress, with the number of the last edit that it covers.
     manifest_sync: Option<(SyncRequest, u64)>,
     pending: VecDeque<PendingEdit>,
@@ -205,6 +207,7 @@ impl Engine {
             log_sync: None,
             manifest,
             manifest_sync: None,
+            has_unpinned: false,
             pending: VecDeque::new(),
             compaction: None,
             scrub: None,

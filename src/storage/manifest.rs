@@ -12,7 +12,8 @@
 //! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
 //! than as a torn tail. If a later edit looks torn, either it was never synced, or it is the last edit and was damaged
 //! after being synced. In the latter case, the files that the edit made obsolete may already have been removed.
-//! Recovery then detects that these files are missing.
+//! Recovery then detects that these files are missing. An ingestion need not make any file obsolete, so its edit is
+//! [pinned](Manifest::pin) instead.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -31,7 +32,7 @@ pub const CURRENT: FileName = FileName::new(FileKind::Current, 0);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Current {
     pub manifest: u64,
-    /// The number of edits that the manifest contained when it was published. Always at least one.
+    /// The number of edits that the manifest is known to contain. Always at least one.
     pub edits: u64,
 }
 
@@ -41,8 +42,9 @@ pub struct Manifest {
     frames: Appender,
     appended: u64,
     durable: u64,
-    /// The number of edits in the snapshot at the beginning of the file, and their size in bytes.
-    snapshot_edits: u64,
+    /// The number of edits that `current` demands.
+    pinned: u64,
+    /// The size of the snapshot at the beginning of the file.
     snapshot_bytes: u64,
 }
 
@@ -85,10 +87,7 @@ impl Manifest {
         }
         let (edits, len) = (snapshot.len() as u64, bytes.len() as u64);
         let frames = Appender { file, len };
-        (
-            Manifest { frames, appended: edits, durable: edits, snapshot_edits: edits, snapshot_bytes: len },
-            bytes,
-        )
+        (Manifest { frames, appended: edits, durable: edits, pinned: edits, snapshot_bytes: len }, bytes)
     }
 
     /// Returns whether the edits since the snapshot take up more space than the snapshot plus `slack` bytes.
@@ -100,33 +99,52 @@ impl Manifest {
     /// or the other. If the disk has no room for the temporary files, the manifest stays as it is.
     pub fn rewrite(
         &mut self,
-        mut snapshot: Vec<ManifestEdit>,
+        snapshot: &[ManifestEdit],
         temps: [FileName; 2],
         disk: &mut dyn Disk,
     ) -> Result<(), DiskError> {
         assert_eq!(self.durable, self.appended, "only a durable manifest can be rewritten");
-        // Until `current` has been replaced too, it demands as many edits as the previous snapshot had.
-        let empty = ManifestEdit { damaged: Vec::new(), ..snapshot[0].clone() };
-        snapshot.resize(snapshot.len().max(self.snapshot_edits as usize), empty);
-        let (next, bytes) = Manifest::encode(self.file(), &snapshot);
-        let current = (next.snapshot_edits > self.snapshot_edits).then(|| (CURRENT, next.current()));
-        let files: Vec<_> =
-            temps.into_iter().zip([(self.file(), bytes)].into_iter().chain(current)).collect();
-        let written = files.iter().try_for_each(|(temp, (_, bytes))| {
+        let (next, bytes) = Manifest::encode(self.file(), snapshot);
+        let mut files = alloc::vec![(temps[0], self.file(), bytes)];
+        // At no point may `current` demand more edits than the manifest has.
+        if next.pinned != self.pinned {
+            files.insert(usize::from(next.pinned > self.pinned), (temps[1], CURRENT, next.current()));
+        }
+        self.switch_to(next, &files, disk).map(drop)
+    }
+
+    /// Makes `current` demand all durable edits, so that recovery notices if any of them is lost. Returns false if the
+    /// disk is full.
+    pub fn pin(&mut self, temp: FileName, disk: &mut dyn Disk) -> Result<bool, DiskError> {
+        let next = Manifest { pinned: self.durable, ..self.clone() };
+        let files = [(temp, CURRENT, next.current())];
+        self.switch_to(next, &files, disk)
+    }
+
+    /// Replaces `files` in order. Each has a temporary name, a final name and its contents. Returns false, and changes
+    /// nothing, if the disk has no room for them.
+    fn switch_to(
+        &mut self,
+        next: Manifest,
+        files: &[(FileName, FileName, Vec<u8>)],
+        disk: &mut dyn Disk,
+    ) -> Result<bool, DiskError> {
+        let written = files.iter().try_for_each(|(temp, _, bytes)| {
             disk.append(*temp, bytes)?;
             disk.sync(SyncTarget::File(*temp))
         });
         if written == Err(DiskError::Full) {
             // A file that cannot be removed now is removed when the store is next opened.
-            temps.into_iter().for_each(|temp| disk.remove(temp).unwrap_or(()));
-            return Ok(());
+            files.iter().for_each(|&(temp, ..)| disk.remove(temp).unwrap_or(()));
+            return Ok(false);
         }
         written?;
         *self = next;
-        files.into_iter().try_for_each(|(temp, (file, _))| {
+        for &(temp, file, _) in files {
             disk.publish(temp, file)?;
-            disk.sync(SyncTarget::Directory)
-        })
+            disk.sync(SyncTarget::Directory)?;
+        }
+        Ok(true)
     }
 
     /// Appends an edit and returns its number. The edit takes effect once [`Manifest::durable`] reaches that number.
@@ -164,7 +182,7 @@ impl Manifest {
 
     /// Returns the contents of a `current` file that refers to this manifest.
     fn current(&self) -> Vec<u8> {
-        let current = Current { manifest: self.frames.file.number, edits: self.snapshot_edits };
+        let current = Current { manifest: self.frames.file.number, edits: self.pinned };
         frame::encode(CURRENT, 0, Head { kind: FrameKind::Start, count: 1, first: 1, synced: 0 }, &current)
     }
 }
@@ -242,7 +260,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
         }
     }
     if edits < current.edits {
-        return Err(corrupt(offset, "an edit in the snapshot is damaged or missing"));
+        return Err(corrupt(offset, "a synced edit is damaged or missing"));
     }
     damaged.retain(|(number, _)| live.contains_key(number));
     let all = ManifestEdit { added: live.into_values().collect(), ..ManifestEdit::default() };

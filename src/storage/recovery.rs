@@ -261,6 +261,9 @@ fn check_tables(contents: &mut Contents, disk: &mut dyn Disk) -> Result<bool, Op
         if len == Ok(table.size()) {
             continue;
         }
+        if contents.is_torn && len == Err(DiskError::Io) {
+            return Err(DiskError::Io.into());
+        }
         if contents.is_torn {
             let what = "the file is missing or has the wrong length, and the end of the manifest is damaged";
             return Err(OpenError::Corrupt { file: table.file(), offset: 0, what });

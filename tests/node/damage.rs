@@ -236,7 +236,7 @@ fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
 /// reported as missing.
 #[test]
 fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary() {
-    let mut table = table(4096);
+    let mut table = table_with(4096, |config| config.limits.read_errors_millis = 1_000);
     for node in [1, 2, 3] {
         let fault = DiskFault::Error { on: Asked::Read, share: Ppm::ALWAYS };
         let disk = table.disks.get_mut(&node).expect("a disk");
@@ -427,7 +427,7 @@ fn a_joining_node_does_not_make_the_only_replica_give_up_an_unreadable_block() {
     disk.fail_reads(file, 1_000, None);
     assert!(!unknown(&mut table, 1).is_empty());
     table.add(2);
-    table.advance(Duration::from_secs(20));
+    table.advance(Duration::from_secs(80));
     let mut lasting = table.clone();
     lasting.now += Duration::from_secs(3_600);
     lasting.advance(Duration::from_secs(20));

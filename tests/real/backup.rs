@@ -34,7 +34,7 @@ pub fn back_up(node: &Node, target: &Path) -> serde_json::Value {
 }
 
 pub fn restore(node: &Node, backup: &Path) -> Output {
-    run(&["restore", text(backup), "--config", text(&node.folder.join("node.toml"))])
+    run(&["restore", text(backup), "--whole-cluster", "--config", text(&node.folder.join("node.toml"))])
 }
 
 /// Kills a node and replaces its data with a backup.
@@ -222,6 +222,20 @@ fn a_node_can_be_restored_only_from_its_own_backup() {
     assert_eq!(one.connect().insist(&["SET", "key", "value"]), Value::from("OK"));
     let backup = scratch.0.join("backup");
     back_up(&one, &backup);
+
+    let unconfirmed = run(&[
+        "restore",
+        text(&backup),
+        "--data",
+        text(&scratch.0.join("empty")),
+        "--config",
+        text(&one.folder.join("node.toml")),
+    ]);
+    assert!(
+        !unconfirmed.status.success()
+            && String::from_utf8_lossy(&unconfirmed.stderr).contains("`--whole-cluster`"),
+        "{unconfirmed:?}"
+    );
 
     let output = restore(&two, &backup);
     assert!(String::from_utf8_lossy(&output.stderr).contains("another node (n1)"), "{output:?}");

@@ -103,7 +103,7 @@ fn the_members_of_a_process_share_a_port_and_are_backed_up_together() {
     fs::remove_dir_all(process.data()).expect("it exists");
     check_that_a_missing_member_is_reported(backup, config);
     assert!(!process.data().exists(), "a refused restore must create nothing");
-    json(&["restore", backup, "--config", config]);
+    json(&["restore", backup, "--whole-cluster", "--config", config]);
     process.start();
     read_all(&process);
 }
@@ -111,7 +111,9 @@ fn the_members_of_a_process_share_a_port_and_are_backed_up_together() {
 fn check_that_a_missing_member_is_reported(backup: &str, config: &str) {
     let (member, aside) = (format!("{backup}/member-2"), format!("{backup}-aside"));
     fs::rename(&member, &aside).expect("it exists");
-    for command in [&["restore", backup, "--config", config][..], &["data", "verify", backup]] {
+    for command in
+        [&["restore", backup, "--whole-cluster", "--config", config][..], &["data", "verify", backup]]
+    {
         let output = crate::backup::run(command);
         assert!(
             !output.status.success() && format!("{output:?}").contains("member-2 is missing"),

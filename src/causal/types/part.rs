@@ -147,10 +147,13 @@ impl TypedPart {
                 }
             }
             PartContent::Cleared(all) => {
+                // A spare actor may have continued its count in a series that keeps its dots.
+                let kept: Vec<Cleared> = all.iter().copied().filter(|it| it.actor.is_spare()).collect();
                 for cleared in all.iter_mut() {
                     let dot = change(Dot { actor: cleared.actor, counter: cleared.upto });
                     (cleared.actor, cleared.upto) = (dot.actor, dot.counter);
                 }
+                all.extend(kept);
                 all.sort_by_key(|cleared| (cleared.actor, core::cmp::Reverse(cleared.upto)));
                 all.dedup_by_key(|cleared| cleared.actor);
             }

@@ -98,8 +98,9 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
     };
     if !failure.can_be_listed() {
         return Err(format!(
-            "kvsim: a `throughput` failure cannot be shrunk: a plan fixes the time of each request, so it would keep \
-             the gap without its cause. Explain the whole run instead:\n\n    {}",
+            "kvsim: a `{}` failure cannot be shrunk: with fewer requests, even a correct store would miss this \
+             expectation. Explain the whole run instead:\n\n    {}",
+            failure.check,
             from.replacen("kvsim run", "kvsim explain", 1)
         ));
     }

@@ -14,7 +14,7 @@ use crate::base::id::NodeId;
 use crate::member::gossip::Card;
 use crate::member::view::ClusterView;
 use crate::ring::history::History;
-use crate::ring::layout::Layout;
+use crate::ring::layout::{Layout, Member};
 use crate::ring::placement::Placement;
 
 /// Returns the sorted list of nodes that `me` may exclude by forcing a layout. The list is empty if the live members
@@ -35,14 +35,23 @@ pub fn has_vote(card: &Card, layout: &Layout, view: &ClusterView) -> bool {
         && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
 }
 
+/// Returns the layout whose survivors `me` would keep, or `None` if `me` may not force a layout. If a change replaces
+/// all members and all the new ones are gone, only a departing member can bring the cluster back.
+pub fn basis<'a>(gone: &[NodeId], me: NodeId, history: &'a History) -> Option<&'a Layout> {
+    let is_gone = |node| gone.contains(&node) || history.newest().is_lost(node);
+    let layout = history.layouts().iter().rfind(|layout| !layout.nodes().all(is_gone))?;
+    layout.member(me).filter(|_| !is_gone(me)).map(|_| layout)
+}
+
 /// Returns the layouts with the `gone` nodes removed, or `None` if `gone` differs from the [`missing`] nodes.
 pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &ClusterView) -> Option<History> {
     let history = placement.history();
-    if gone.is_empty() || history.newest().member(me).is_none() || gone != missing(me, history, view) {
+    if gone.is_empty() || gone != missing(me, history, view) {
         return None;
     }
     let layout = history.newest();
-    let members = layout.members().iter().filter(|member| !gone.contains(&member.node)).cloned().collect();
+    let stays = |member: &&Member| !gone.contains(&member.node) && !layout.is_lost(member.node);
+    let members = basis(gone, me, history)?.members().iter().filter(stays).cloned().collect();
     let next = layout.next(layout.n, members, [layout.lost(), gone].concat()).ok()?;
     history.forced(next, me).filter(|forced| Placement::during(forced, Some(placement)).is_some())
 }

@@ -27,6 +27,7 @@ use alloc::vec::Vec;
 use crate::base::id::{Address, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
+use crate::base::time::{Duration, Instant};
 use crate::disk::{Disk, DiskError};
 use crate::member::gossip::{Card, Gossip, Join, Standing};
 use crate::member::links::Links;
@@ -43,7 +44,7 @@ use crate::node::cluster::unfinished::Unfinished;
 use crate::node::cluster::witness::Witness;
 use crate::node::config::Config;
 use crate::node::fact::Fact;
-use crate::node::identity::Identity;
+use crate::node::identity::{Identity, Memory};
 use crate::node::input::Env;
 use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Send, Target};
@@ -66,6 +67,9 @@ const FIRST_FANOUT: usize = 16;
 const WATCHERS: usize = 2;
 /// The number of gossip rounds a node waits for its first seed to found the cluster.
 const PATIENCE: u32 = 5;
+/// How long a member that has lost its layout file waits for the other members before it may found a cluster. When a
+/// second cluster yields, its data counts as new writes, which would double counters and resurrect deleted keys.
+const LAYOUT_AWAITED: Duration = Duration::from_secs(3600);
 /// A node that [cannot end a change](Cluster::awaits_silent_node) requests the layouts after one in this many gossip
 /// messages.
 const ASK_ONE_IN: u64 = 16;
@@ -95,6 +99,8 @@ pub struct Cluster {
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
     forming: u32,
+    /// The earliest time at which this node may found a cluster.
+    founds_from: Instant,
     /// Whether this node has restarted with a layout and has not gossiped yet.
     is_returning: bool,
 }
@@ -119,7 +125,10 @@ impl Cluster {
         store: &mut Store,
         env: &mut Env,
     ) -> Cluster {
-        env.out.facts.extend(notes.is_none().then_some(Fact::LayoutLost));
+        // A disk becomes whole only under a layout, so its file must have been deleted.
+        let notes = notes.filter(|notes| notes.history.is_some() || identity.memory != Memory::Whole);
+        let is_lost = notes.is_none();
+        env.out.facts.extend(is_lost.then_some(Fact::LayoutLost));
         let notes = notes.unwrap_or(Notes { has_lost_vote: true, ..Notes::default() });
         let card = Card {
             node: identity.node,
@@ -134,7 +143,7 @@ impl Cluster {
         let mut view = ClusterView::new(card, every, suspect_after, config.gossip.clone(), env.now.mono);
         let members: Vec<NodeId> = notes.history.iter().flat_map(History::nodes).collect();
         view.expect(members.iter().copied());
-        let is_member = |node| node == identity.node || members.binary_search(&node).is_ok();
+        let is_member = |node| is_lost || node == identity.node || members.binary_search(&node).is_ok();
         // An accepted layout may still be decided. If one of its newcomers has lost its disk by then, only the
         // newcomer's stored address identifies its successor.
         let proposed: Vec<NodeId> = notes.vote.accepted().into_iter().flat_map(Layout::nodes).collect();
@@ -156,10 +165,14 @@ impl Cluster {
             met: Vec::new(),
             links: Links::default(),
             forming: 0,
+            founds_from: Instant::ZERO,
         };
         for card in acquaintances::load(store, |node| is_member(node) || proposed.contains(&node), env.disk) {
             let changes = cluster.view.restore(card, env.now.mono);
             cluster.note_changes(&changes, env.out);
+        }
+        if is_lost && (cluster.view.members().len() > 1 || store.engine.is_damaged()) {
+            cluster.founds_from = env.now.mono + LAYOUT_AWAITED;
         }
         cluster.met.clear();
         cluster.publish(Standing::default(), config);
@@ -406,7 +419,7 @@ impl Cluster {
         rng: &mut Stream,
         env: &mut Env,
     ) -> Option<History> {
-        if self.layout_heard.version > 0 || self.placement.is_some() {
+        if self.layout_heard.version > 0 || self.placement.is_some() || env.now.mono < self.founds_from {
             return None;
         }
         self.forming += 1;

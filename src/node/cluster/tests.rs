@@ -1,5 +1,5 @@
 use super::*;
-use crate::base::time::Duration;
+
 use crate::member::gossip::News;
 use crate::node::testing::{Bench, card};
 
@@ -218,4 +218,16 @@ fn a_node_that_would_exceed_the_total_capacity_does_not_keep_others_from_joining
         plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false);
     let next = next.expect("nodes are ready to join").expect("a valid layout");
     assert!(next.nodes().eq((1..=17).chain([19]).map(NodeId)));
+}
+
+#[test]
+fn a_first_seed_that_has_lost_its_layouts_waits_for_the_members_that_it_knows() {
+    let mut bench = Bench::new(1);
+    bench.shared.identity.memory = Memory::Whole;
+    assert!(found(&mut founder(&mut bench, 1), &mut bench).is_some(), "the node has always been alone");
+    acquaintances::save(&card(2), &mut bench.replica.store, &mut bench.disk);
+    let [_, mut restarted] = [(); 2].map(|()| founder(&mut bench, 1));
+    assert_eq!(found(&mut restarted, &mut bench), None);
+    bench.pass(LAYOUT_AWAITED);
+    assert!(found(&mut restarted, &mut bench).is_some());
 }

@@ -35,6 +35,8 @@ const QUIET_ROUNDS: u8 = 4;
 #[derive(Clone, Debug, Hash)]
 pub struct Witness {
     runs: Runs,
+    /// The start of this generation, if the earlier ones were unreadable then.
+    blind_start: Option<Mark>,
     /// The log position of the note that holds `runs`; `None` if the note could not be written yet.
     recorded: Option<Position>,
     /// The position that this node reports.
@@ -84,7 +86,10 @@ impl Witness {
         store: &mut Store,
         disk: &mut dyn Disk,
     ) -> Witness {
-        let mut runs: Runs = store.note(keyspace::RUNS, disk).unwrap_or_default();
+        let runs = store.note::<Runs>(keyspace::RUNS, disk);
+        let blind_start =
+            runs.is_err().then(|| Mark { generation: identity.generation, position: store.appended() });
+        let mut runs = runs.unwrap_or_default();
         runs.begin(identity, store.appended());
         let ((from, to), mut marks) = (keyspace::marks_range(), BTreeMap::new());
         let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, value| {
@@ -95,7 +100,8 @@ impl Witness {
             let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
         }
         let (checked, unsaved) = Default::default();
-        let mut witness = Witness { runs, recorded: None, reached: None, checked, marks, unsaved, waited: 0 };
+        let mut witness =
+            Witness { runs, blind_start, recorded: None, reached: None, checked, marks, unsaved, waited: 0 };
         witness.record(store, disk);
         witness
     }
@@ -103,7 +109,7 @@ impl Witness {
     /// Records that this node has begun a new generation after a loss.
     pub fn reborn(&mut self, identity: &Identity, store: &mut Store, disk: &mut dyn Disk) {
         self.runs.begin(identity, store.appended());
-        self.reached = None;
+        (self.reached, self.blind_start) = (None, None);
         self.record(store, disk);
     }
 
@@ -113,7 +119,13 @@ impl Witness {
 
     /// Returns whether a member's testimony proves that this node's disk lacks durable writes.
     pub fn is_old_copy(&self, testimony: &Testimony) -> bool {
-        testimony.earlier.is_some_and(|mark| self.runs.lack(mark))
+        testimony.earlier.is_some_and(|mark| {
+            let is_behind = |start: Mark| {
+                mark.generation.count.checked_add(1) == Some(start.generation.count)
+                    && start.position < mark.position
+            };
+            self.runs.lack(mark) || self.blind_start.is_some_and(is_behind)
+        })
     }
 
     /// Records testimony from the given generation of `from`. The caller must act on [`Witness::is_old_copy`] first.

@@ -61,6 +61,9 @@ pub struct Coordinator {
     /// The time until which this node forwards all requests, because it has just failed to store a newer layout and
     /// the replicas may refuse its requests.
     pub(in crate::node) outdated_until: Instant,
+    /// The time until which this node rejects all requests, because its cluster has to yield to another one but read
+    /// errors are delaying the hand-over.
+    pub(in crate::node) suspended_until: Option<Instant>,
 }
 
 impl Coordinator {
@@ -193,6 +196,9 @@ impl Coordinator {
         consistency: &Consistency,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
+        if Some(ctx.now.mono) < self.suspended_until {
+            return Err(Rejection::Damaged);
+        }
         if !key_is_valid(&request.key) {
             return Err(Rejection::KeyLength { max: KEY_MAX as u32 });
         }

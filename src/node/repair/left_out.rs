@@ -8,6 +8,8 @@
 //!   operations, it may deliver its hints as usual.
 //! - No node may record the write's request. The write would appear to have been replaced, and a replica would then
 //!   drop a retry of the same request too. Before the record goes, it shows whether a retry has been overwritten.
+//! - No replica may merge such a write. Its clock would remove the data that it replaces, the floor would remove the
+//!   write itself, and nothing would remain.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -43,6 +45,12 @@ pub fn screen(
         ctx.send(from, refusal);
         return None;
     }
+    if let Message::Store { key, siblings, .. } = &mut message
+        && let Some(own) = swept(key, siblings, store, ctx)
+    {
+        ctx.fact(Fact::SweptDropped);
+        *siblings = Arc::new(own);
+    }
     if let Message::Store { key, siblings, .. } | Message::Hint { key, siblings, .. } = &mut message {
         if siblings.has_write_before(from, sweep.compared)
             && let Ok(held) = store.load(key, ctx.disk)
@@ -53,6 +61,15 @@ pub fn screen(
         Arc::make_mut(siblings).forget_requests(from, sweep.compared);
     }
     Some(message)
+}
+
+/// Returns this replica's copy of a key, including its floor, if `news` lies entirely below that floor. The replica
+/// then has every such write that counts.
+fn swept(key: &[u8], news: &Siblings, store: &mut Store, ctx: &mut Context) -> Option<Siblings> {
+    let mut held = store.load(key, ctx.disk).ok().filter(|held| !held.is_empty() && !held.knows(news))?;
+    held.raise_floor(store.floor_of(key));
+    (!news.is_empty() && news.ballot().is_none() && news.clock().is_before(held.clock().floor()))
+        .then_some(held)
 }
 
 /// Returns the data that `message` asks this node to acknowledge, and the reply that refuses it.

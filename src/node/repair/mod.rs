@@ -20,6 +20,7 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod damage_age;
 pub mod large_slots;
 pub mod left_out;
 pub mod merkle;
@@ -59,7 +60,8 @@ use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
 use crate::repair::page_floor::FLOORS_SINCE;
 use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
-use crate::storage::{KeyRange, Position, Suspect};
+use crate::ring::slots::SlotSet;
+use crate::storage::{Position, Suspect};
 
 /// A node's repair mechanisms.
 #[derive(Clone, Debug, Hash)]
@@ -108,18 +110,17 @@ impl Repair {
     }
 
     /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is
-    /// worse than stale data. Returns the ranges whose damage has cleared since the last round.
-    pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
+    /// worse than stale data.
+    pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         self.catch_up.throttle.adapt();
         // A node with a full disk cannot sync but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
-        let ended = self.recount.round(replica, ctx);
+        self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
         if self.compares_trees(replica, ctx) && !self.is_lagging {
             self.merkle.round(replica, ctx);
         }
-        ended
     }
 
     /// Sends any delayed requests that are now due.
@@ -175,10 +176,8 @@ impl Repair {
                 Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
-                    if let Some(content) =
-                        self.gather(part, ctx.config.limits.refetch_bytes, &shared, replica, ctx)
-                    {
-                        replica.send_page(from, Exchange::Content { layout, content }, ctx);
+                    if let Some(page) = self.refetched(sender, part, &shared, replica, ctx) {
+                        replica.send_page(from, page, ctx);
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
@@ -187,10 +186,10 @@ impl Repair {
                     }
                 }
                 Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
-                Action::Take(content) if self.table.has_asked(from, &content.part) => {
-                    self.table.on_content(from, content, ctx);
+                Action::Take(content, floor) if self.table.has_asked(from, &content.part) => {
+                    self.table.on_content(from, content, floor, ctx);
                 }
-                Action::Take(_) => ctx.fact(Fact::ContentIgnored),
+                Action::Take(..) => ctx.fact(Fact::ContentIgnored),
                 Action::Agree { series, groups } => self.sweep.on_agreed(from, series, groups),
                 Action::Postpone(roots) => {
                     if let Some(last) = sent {
@@ -205,6 +204,26 @@ impl Repair {
         if let Some(last) = received {
             catch_up::invite(sender, last, work, replica, ctx);
         }
+    }
+
+    /// Returns the next page for another replica's table repair.
+    fn refetched(
+        &mut self,
+        to: Sender,
+        part: Part,
+        shared: &dyn Fn(Slot) -> bool,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<Exchange> {
+        let content = self.gather(part, ctx.config.limits.refetch_bytes, shared, replica, ctx)?;
+        let layout = ctx.placement?.id().number();
+        if to.version < FLOORS_SINCE || replica.store.floor.series() == 0 {
+            return Some(Exchange::Content { layout, content });
+        }
+        let mut slots = SlotSet::default();
+        content.covered().slots().filter(|&slot| shared(slot)).for_each(|slot| slots.insert(slot));
+        let floor = swept::claim(&content, slots.clone(), &slots, &replica.store.floor);
+        Some(Exchange::ContentWithFloor { layout, content, floor })
     }
 
     /// Returns the next page of a transfer.
@@ -307,7 +326,7 @@ mod tests {
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
-    use crate::ring::slots::SlotSet;
+
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 

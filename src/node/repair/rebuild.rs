@@ -73,6 +73,8 @@ pub struct Rebuild {
     errors_since: Option<Instant>,
     /// The earliest time at which this node requests the postponed slots again.
     retry_at: Instant,
+    /// The earliest time for a new transfer while this node has read errors of its own.
+    paused_until: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -112,6 +114,9 @@ impl Rebuild {
         };
         let (me, layouts) = (ctx.me(), (placement.id(), placement.history().versions().1));
         self.task.take_if(|task| (task.layouts, task.why) != (layouts, why));
+        if ctx.now.mono < self.paused_until && self.task.is_none() && replica.store.engine.is_damaged() {
+            return;
+        }
         let is_due = why == Why::SlotsGained || self.retry_at <= ctx.now.mono;
         let is_retry = self.task.take_if(|task| is_due && task.is_exhausted(placement, ctx)).is_some();
         if let Some(since) = self.errors_since.filter(|_| is_retry) {
@@ -217,6 +222,11 @@ impl Rebuild {
         if !is_stored {
             // The disk is full or damaged, or a key has too many siblings. The next round restarts the rebuild.
             self.task = None;
+            if replica.store.engine.may_pass(ctx.disk) {
+                // The table repair is outwaiting the errors, and until it ends, each attempt fails in the same place.
+                self.paused_until =
+                    ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis / 4);
+            }
             return ctx.fact(Fact::RebuildRestarted);
         }
         if is_compared {
@@ -331,6 +341,9 @@ impl RebuildTask {
         slots.retain(|&slot| {
             !replica.completeness.received().contains(slot) && !self.postponed.contains(slot)
         });
+        if slots.is_empty() {
+            return;
+        }
         // An undamaged source may have been rebuilt from the damaged one, so only its floor makes it a substitute.
         let compared = self.transfer.compared();
         let is_damaged =
@@ -342,7 +355,9 @@ impl RebuildTask {
             .filter(|&slot| replica.store.floor.of(slot) < swept)
             .filter(is_damaged)
             .collect();
-        if !damaged.is_empty() && replica.completeness.doubt(&damaged, &mut replica.store, ctx).is_err() {
+        if !replica.store.engine.pin_ingestions(ctx.disk)
+            || !damaged.is_empty() && replica.completeness.doubt(&damaged, &mut replica.store, ctx).is_err()
+        {
             // The next round checks the slots again.
             return self.checked = None;
         }
@@ -351,6 +366,7 @@ impl RebuildTask {
             .store
             .floor
             .extend(slots.iter().copied().filter(|&slot| replica.completeness.is_proven(slot, series)));
+        replica.store.record_floor(ctx.disk);
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }
@@ -395,6 +411,7 @@ impl RebuildTask {
 
     fn note_received(&mut self, replica: &Replica) {
         if self.received.is_none()
+            && self.checked.is_some()
             && self.postponed.is_empty()
             && self.transfer.compared().open().next().is_none()
         {

@@ -17,7 +17,7 @@ use crate::node::fact::Fact;
 use crate::node::replica::Replica;
 use crate::node::replica::keyspace;
 use crate::node::timer::Timer;
-use crate::storage::{KeyRange, Suspect};
+use crate::storage::Suspect;
 
 /// The pause that lets the node serve requests between computation steps.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -39,11 +39,10 @@ impl Recount {
     }
 
     /// Recomputes the trees for the next run of consecutive slots that are no longer damaged. Until a tree is
-    /// recomputed, an exchange may list keys that do not differ, which is harmless. Returns the ranges whose damage has
-    /// cleared since the last call.
-    pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
-        let mut ended = self.compare(replica, ctx);
-        let Some(&first) = self.slots.first() else { return ended };
+    /// recomputed, an exchange may list keys that do not differ, which is harmless.
+    pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        self.compare(replica, ctx);
+        let Some(&first) = self.slots.first() else { return };
         let mut last = first;
         while self.slots.contains(&Slot(last.0 + 1)) {
             last.0 += 1;
@@ -55,12 +54,11 @@ impl Recount {
             self.slots.retain(|slot| *slot >= end);
         }
         // The scan may have found more damage, so the list of damaged tables is checked again.
-        ended.extend(self.compare(replica, ctx));
-        ended
+        self.compare(replica, ctx);
     }
 
-    /// Loads or computes the next batch of trees after a restart. Returns the same ranges as [`Recount::round`].
-    pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
+    /// Loads or computes the next batch of trees after a restart.
+    pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
         if replica.store.is_counting() {
             let pause = if counted.is_ok() { PAUSE } else { ctx.config.exchange_every };
@@ -68,7 +66,7 @@ impl Recount {
         } else {
             ctx.fact(if replica.store.saved.is_complete() { Fact::TreesLoaded } else { Fact::TreesCounted });
         }
-        self.compare(replica, ctx)
+        self.compare(replica, ctx);
     }
 
     /// Saves the next batch of trees if the trees are exact but not yet on disk.
@@ -78,12 +76,11 @@ impl Recount {
         }
     }
 
-    /// Schedules a recount of the slots whose damage has cleared since the last call. Returns the corresponding ranges.
-    fn compare(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
+    /// Schedules a recount of the slots whose damage has cleared since the last call.
+    fn compare(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let damage = replica.store.engine.suspects(ctx.disk);
         let ended = self.left_out.iter().filter(|old| !damage.contains(old));
-        let ended: Vec<KeyRange> = ended.flat_map(|old| old.ranges.iter().cloned()).collect();
-        for range in &ended {
+        for range in ended.flat_map(|old| &old.ranges) {
             if let Some(part) = keyspace::part(&range.first, &range.last) {
                 self.slots.extend(part.slots());
             }
@@ -91,18 +88,15 @@ impl Recount {
         self.left_out = damage;
         replica.store.awaits_recount = !self.left_out.is_empty() || !self.slots.is_empty();
         Recount::save(replica, ctx);
-        ended
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::{Disk, FileKind, FileName};
-    use crate::node::replica::store::Store;
+
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
-    use crate::storage::Engine;
 
     #[test]
     fn a_tree_is_complete_again_once_the_damage_has_cleared() {
@@ -115,20 +109,11 @@ mod tests {
             .expect("the disk has space");
         bench.sync();
         let tree = bench.replica.store.forest.leaves(slot_of(&key));
-        // Reopening the engine flushes the data from the log to a table.
-        let config = bench.shared.config.storage.clone();
-        let (engine, _) = Engine::open(config, &mut bench.disk).expect("an intact store");
-        let files = bench.disk.list().expect("readable");
-        let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
-        let elsewhere = FileName::new(FileKind::Temp, 99);
-        bench.disk.publish(table, elsewhere).expect("the file exists");
-        bench.replica.store =
-            Store::new(engine, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
+        let table = bench.restart_without_table();
         let mut recount = Recount::new(bench.replica.store.engine.suspects(&mut bench.disk));
         assert_ne!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
-        bench.disk.publish(elsewhere, table).expect("the file exists");
-        assert_eq!(bench.replica.store.engine.look_again(&mut bench.disk), 1);
-        assert_eq!(bench.act(|replica, ctx| recount.round(replica, ctx)).len(), 1);
+        bench.return_table(table);
+        bench.act(|replica, ctx| recount.round(replica, ctx));
         assert_eq!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
         assert!(recount.slots.is_empty() && recount.left_out.is_empty());
     }

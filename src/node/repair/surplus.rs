@@ -19,6 +19,7 @@ use crate::node::replica::{Replica, pages, promises};
 use crate::node::timer::Timer;
 use crate::repair::refetch::{Part, Place};
 use crate::ring::placement::Placement;
+use crate::storage::OnDamage;
 
 /// A function that stores a key's siblings as a hint for the given node, and returns whether it succeeded.
 pub type HandOver<'a> = dyn FnMut(NodeId, &Bytes, &Siblings, &mut Replica, &mut Context) -> bool + 'a;
@@ -53,6 +54,14 @@ impl SurplusRemoval {
         if keeps_all || ctx.identity.loss().is_some() || is_unsettled {
             return false;
         }
+        // The trees omit unreadable keys, so a hand-over would skip their slots. Only corrupt keys are beyond help.
+        let store = &replica.store;
+        if surplus == Surplus::Unknown
+            && store.awaits_recount
+            && (!store.engine.is_damaged() || store.engine.may_pass(ctx.disk))
+        {
+            return false;
+        }
         let mut budget = ctx.config.limits.surplus_removed;
         while budget > 0 {
             let is_concerned = |slot: &Slot| surplus == Surplus::Unknown || !placement.owns(ctx.me(), *slot);
@@ -65,7 +74,8 @@ impl SurplusRemoval {
             }
             // If the disk is full or damaged, a later round retries.
             let rest = Part::rest_of_slot(self.next.clone());
-            let Ok(keys) = pages::keys(&mut replica.store, &rest, &mut budget, ctx.disk) else {
+            let Ok(keys) = pages::keys(&mut replica.store, &rest, OnDamage::Fail, &mut budget, ctx.disk)
+            else {
                 return false;
             };
             if self.handle(&keys, surplus, placement, hand_over, replica, ctx).is_err() {

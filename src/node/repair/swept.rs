@@ -1,4 +1,4 @@
-//! Keeps a transfer from resurrecting keys whose tombstones have been swept.
+//! Keeps a transfer or a table repair from resurrecting keys whose tombstones have been swept.
 //!
 //! One source may still hold a deleted value, while another proves with its [`PageFloor`] that the value is gone. Their
 //! pages arrive in any order:
@@ -6,9 +6,10 @@
 //! - If the value arrives first, or was on this node's own disk, [`purge`] removes it when the proof arrives.
 //! - If the proof arrives first, [`SourceFloors`] remembers it, and the value is never stored.
 //!
-//! In both cases, the node merely merges the source's state for the key: an empty set with the source's floor.
+//! In both cases, the node merely merges the source's state for the key: an empty set with the source's floor. A table
+//! repair collects all pages before it stores any, and then does the same with their [`Absences`].
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -23,6 +24,7 @@ use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Place};
 use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
+use crate::storage::OnDamage;
 
 /// Returns what a source with the given `floor` can claim about its page. The recipient has `asked` for some slots, and
 /// the page has the keys of the `listed` ones.
@@ -42,15 +44,29 @@ pub fn purge(
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
     let (covered, mut budget) = (page.covered(), 2 * ctx.config.limits.refetch_entries);
-    let slots = replica.store.forest.slots_from(covered.from.0).take_while(|&slot| covered.touches(slot));
-    for slot in slots.filter(|&slot| floor.proves_absence(slot)).collect::<Vec<_>>() {
-        let Some(part) = Part::rest_of_slot((slot, Bytes::default())).within(&covered) else { continue };
-        // A table repair has to replace unreadable keys first, and that repair may be waiting for this transfer.
-        let keys = pages::keys(&mut replica.store, &part, &mut budget, ctx.disk).unwrap_or_default();
+    let parts: Vec<Part> = match replica.store.current_forest() {
+        Some(forest) => {
+            let slots = forest.slots_from(covered.from.0).take_while(|&slot| covered.touches(slot));
+            slots.filter_map(|slot| Part::rest_of_slot((slot, Bytes::default())).within(&covered)).collect()
+        }
+        // The trees may omit keys, so they cannot show which slots are empty.
+        None => [covered].into(),
+    };
+    let is_claimed = |part: &Part| part.slots().any(|slot| floor.proves_absence(slot));
+    for part in parts.into_iter().filter(is_claimed) {
+        let store = &mut replica.store;
+        let keys = pages::keys(store, &part, OnDamage::SkipKeys, &mut budget, ctx.disk)
+            .map_err(|_| StoreError::Damaged)?;
+        // A table repair replaces corrupt keys, but a stale value would return once read errors pass.
+        if pages::damaged(store, &part, ctx.disk).iter().any(is_claimed) && store.engine.may_pass(ctx.disk) {
+            return Err(StoreError::Damaged);
+        }
         for key in &keys {
+            let slot = slot_of(key);
             let listed =
                 page.entries.binary_search_by(|(other, _)| (slot_of(other), other).cmp(&(slot, key)));
             if listed.is_err()
+                && floor.proves_absence(slot)
                 && replica.store.look_at(key, ctx.disk, |held| held.has_data_before(floor.series))?
             {
                 replica.merge(key, &Siblings::missing(floor.series), ctx)?;
@@ -58,7 +74,7 @@ pub fn purge(
             }
         }
         if let Some(last) = keys.last().filter(|_| budget == 0) {
-            page.end_at((slot, [&last[..], &[0]].concat().into()));
+            page.end_at((slot_of(last), [&last[..], &[0]].concat().into()));
             break;
         }
     }
@@ -125,9 +141,36 @@ impl SourceFloors {
             return None;
         }
         ctx.fact(Fact::SweptDropped);
-        let mut left = Siblings::missing(series);
-        left.join(news);
-        Some(left)
+        Some(above(series, news))
+    }
+}
+
+/// Returns what is left of `siblings` once the writes below `series` are known to be deleted.
+fn above(series: u32, siblings: &Siblings) -> Siblings {
+    let mut left = Siblings::missing(series);
+    left.join(siblings);
+    left
+}
+
+/// The pages of a table repair that have come with a claim, each with its range and its keys.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Absences(Vec<(Part, PageFloor, BTreeSet<Bytes>)>);
+
+impl Absences {
+    pub fn note(&mut self, page: &Content, floor: PageFloor) {
+        if !floor.runs().is_empty() {
+            self.0.push((page.covered(), floor, page.entries.iter().map(|(key, _)| key.clone()).collect()));
+        }
+    }
+
+    /// Returns `found` without the writes that a page proves to be deleted, or `None` if it has no such writes.
+    pub fn screen(&self, key: &Bytes, found: &Siblings) -> Option<Siblings> {
+        let slot = slot_of(key);
+        let proofs = self.0.iter().filter(|(part, floor, keys)| {
+            part.touches(slot) && floor.proves_absence(slot) && !keys.contains(key) && part.contains(key)
+        });
+        let series = proofs.map(|(_, floor, _)| floor.series).max()?;
+        found.has_data_before(series).then(|| above(series, found))
     }
 }
 
@@ -208,5 +251,31 @@ mod tests {
             assert_eq!(floors.proven(SOURCE, &tail, 2).any(|proven| proven == slot), claims == [true, true]);
             assert_eq!(floors.proven(SOURCE, &tail, 3).next(), None);
         }
+    }
+
+    #[test]
+    fn a_purge_does_not_skip_a_key_that_may_become_readable_again() {
+        let mut bench = Bench::new(3);
+        assert!(bench.act(|replica, ctx| replica.merge(&KEYS[0].into(), &written("value"), ctx).is_ok()));
+        let table = bench.restart_without_table();
+        let attempt = |bench: &mut Bench| {
+            bench.act(|replica, ctx| purge(&mut page(everything(), &[]), &floor(true), replica, ctx))
+        };
+        assert_eq!(attempt(&mut bench), Err(StoreError::Damaged));
+        bench.return_table(table);
+        assert_eq!(attempt(&mut bench), Ok(()));
+        assert!(bench.out.facts.contains(&Fact::SweptDropped), "the key is not in the trees yet");
+    }
+
+    #[test]
+    fn a_repair_drops_only_the_values_that_a_page_with_a_claim_omits() {
+        let mut absences = Absences::default();
+        absences.note(&page(everything(), &[]), PageFloor::default());
+        let short = Content { next: Some((slot_of(b"t"), "{t}c".into())), ..page(everything(), &["{t}b"]) };
+        absences.note(&short, floor(true));
+        assert_eq!(
+            KEYS.map(|key| absences.screen(&key.into(), &written("value"))),
+            [Some(Siblings::missing(2)), None, None]
+        );
     }
 }

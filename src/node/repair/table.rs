@@ -10,17 +10,16 @@
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
 //!   and these may be the only copies. Replicas therefore also send the older versions that they can read, and the new
-//!   table includes them. The older versions are harmless because they are merged with the newer ones, or with the
-//!   floor if the key has been swept.
+//!   table includes them. The older versions are harmless because they are merged with the newer ones, or with
+//!   another replica's floor if the key has been swept ([`Absences`]).
 //! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
 //!   that no other replica has received. Such a write may have been acknowledged if its other copy is in a hint.
 //!   Querying the replicas would not reveal the write, so the node switches to new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
 //!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members
 //!   and refetches any slots whose record it has lost.
-//! - **A transient read error does not destroy data.** The node rereads the damaged ranges before rewriting the table.
-//!   Without this check, a bad cable could make the node replace good data with empty ranges from replicas that have
-//!   new disks.
+//! - **A transient read error does not destroy data.** The node waits a minute for read errors to pass
+//!   ([`DamageAge`]), and it rereads the damaged ranges before rewriting the table.
 //! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy. Writes
 //!   held only by the two damaged replicas are then lost, and the `damage_shared` fact reports the loss.
 //! - **If all replicas are damaged in the same range**, they keep waiting as long as any replica reports read errors
@@ -37,14 +36,17 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::repair::damage_age::DamageAge;
 use crate::node::repair::reindex::Reindex;
+use crate::node::repair::swept::Absences;
 use crate::node::replica::{Replica, fence, keyspace, pages};
 use crate::repair::exchange::Exchange;
+use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
 use crate::storage::{Position, RepairError, Suspect};
@@ -57,8 +59,9 @@ pub const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TableRepair {
     task: Option<TableRepairTask>,
-    /// The time since which this node has been damaged.
-    waits_since: Option<Instant>,
+    age: DamageAge,
+    /// The last table that this node has reported as beyond repair.
+    reported: Option<u64>,
     /// Whether the damage includes read errors, which may be transient.
     may_pass: bool,
     pub(in crate::node) reindex: Reindex,
@@ -74,6 +77,7 @@ struct TableRepairTask {
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
     refetch: Refetch,
+    absences: Absences,
     /// The log position of the [`fence`] once it has been raised for this repair.
     fenced: Option<Position>,
 }
@@ -84,20 +88,24 @@ impl TableRepair {
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         self.reindex.round(&mut replica.store, ctx);
         let Some(placement) = ctx.placement else { return };
-        if !replica.store.engine.is_damaged() || self.check_again(replica, ctx) {
-            self.waits_since = None;
+        if replica.store.engine.is_damaged() && self.check_again(replica, ctx) {
             return;
         }
         let suspects = replica.store.engine.suspects(ctx.disk);
+        self.age.note(&suspects, ctx.now.mono);
         let current = self.task.as_ref().map(|job| job.suspect.table);
         let under_way = suspects.iter().find(|suspect| Some(suspect.table) == current);
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
         self.may_pass = replica.store.engine.may_pass(ctx.disk);
-        self.waits_since.get_or_insert(ctx.now.mono);
-        let is_patient = self.is_patient(ctx);
+        let age = self.age.of(suspect.table, ctx.now.mono);
+        if self.may_pass && age.as_millis() < ctx.config.limits.read_errors_millis {
+            self.task = None;
+            return ctx.out.facts.extend((age == Duration::ZERO).then_some(Fact::RepairDeferred));
+        }
+        let is_patient = age < READ_ERRORS_PASS;
         if is_patient && self.may_pass && relies_on_newcomers(&suspect, ctx.me(), placement) {
             self.task = None;
-            return ctx.fact(Fact::DamageRemains);
+            return self.note_remaining(suspect.table, ctx);
         }
         match &self.task {
             Some(job) if job.suspect == suspect && job.is_under(placement) => {
@@ -112,8 +120,12 @@ impl TableRepair {
                 }
             }
             _ => {
+                let table = suspect.table;
                 self.task = TableRepairTask::begin(suspect, placement, ctx);
-                ctx.fact(if self.task.is_some() { Fact::DamageFound } else { Fact::DamageRemains });
+                match self.task {
+                    Some(_) => ctx.fact(Fact::DamageFound),
+                    None => self.note_remaining(table, ctx),
+                }
             }
         }
         let Some(job) = &self.task else { return };
@@ -123,9 +135,8 @@ impl TableRepair {
         }
     }
 
-    /// Returns whether this node still expects any read errors to pass.
-    fn is_patient(&self, ctx: &Context) -> bool {
-        self.waits_since.is_some_and(|since| ctx.now.mono.since(since) < READ_ERRORS_PASS)
+    fn note_remaining(&mut self, table: u64, ctx: &mut Context) {
+        ctx.out.facts.extend((self.reported.replace(table) != Some(table)).then_some(Fact::DamageRemains));
     }
 
     /// Rereads the damaged ranges. Returns true if any have become readable, in which case the next round starts over
@@ -134,6 +145,7 @@ impl TableRepair {
         let has_passed = replica.store.engine.look_again(ctx.disk) > 0;
         if has_passed {
             self.task = None;
+            self.age.note(&replica.store.engine.suspects(ctx.disk), ctx.now.mono);
             ctx.fact(Fact::DamagePassed);
         }
         has_passed
@@ -141,7 +153,7 @@ impl TableRepair {
 
     /// Abandons the repair in progress, because its sources belong to a cluster that this node has left.
     pub fn abandon(&mut self) {
-        (self.task, self.waits_since) = (None, None);
+        self.task = None;
     }
 
     /// Returns whether this repair has requested `part` from `node`.
@@ -149,9 +161,10 @@ impl TableRepair {
         self.task.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
     }
 
-    /// Handles an incoming page for this repair and requests the next one.
-    pub fn on_content(&mut self, from: NodeId, content: Content, ctx: &mut Context) {
+    /// Handles a page that this repair [has asked](TableRepair::has_asked) for, and requests the next one.
+    pub fn on_content(&mut self, from: NodeId, content: Content, floor: PageFloor, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
+        job.absences.note(&content, floor);
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {
                 ctx.fact(Fact::DamageRefetched);
@@ -165,8 +178,8 @@ impl TableRepair {
     /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
     /// driver.
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let is_patient = self.is_patient(ctx);
         let Some(job) = &mut self.task else { return };
+        let is_patient = self.age.of(job.suspect.table, ctx.now.mono) < READ_ERRORS_PASS;
         if !replica.store.engine.is_suspect(job.suspect.table) {
             self.task = None;
             ctx.fact(Fact::DamageRepaired);
@@ -265,6 +278,7 @@ impl TableRepairTask {
             oldest: placement.history().versions().1,
             unread: parts,
             refetch,
+            absences: Absences::default(),
             fenced: None,
         })
     }
@@ -325,7 +339,11 @@ impl TableRepairTask {
         if !self.is_answered(ctx.me(), placement, is_patient) || !found.values().all(Siblings::is_valid) {
             return None;
         }
-        let entries = found.iter().map(|(key, siblings)| keyspace::entry(key, siblings));
+        let entries = found.iter().filter_map(|(key, siblings)| {
+            let screened = self.absences.screen(key, siblings);
+            let left = screened.as_ref().unwrap_or(siblings);
+            (!left.is_empty()).then(|| keyspace::entry(key, left))
+        });
         Some(entries.filter(|(key, _)| self.suspect.contains(key)).collect())
     }
 }

@@ -8,6 +8,8 @@
 //! incomplete slot either, because a "not found" reply could be wrong. It does serve reads of a newly gained slot,
 //! because each such read also needs a quorum of the slot's previous replicas.
 
+use alloc::vec::Vec;
+
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
@@ -90,7 +92,7 @@ impl Completeness {
         self.whole
     }
 
-    /// Withholds the floor from `slots` until the next sweep, because a source has reported damage in them.
+    /// Withholds the floor from `slots` until the next sweep, because this node may lack some of their keys.
     pub fn doubt(&mut self, slots: &[Slot], store: &mut Store, ctx: &mut Context) -> Result<(), StoreError> {
         let mut next = Unproven { series: ctx.identity.series, ..self.unproven.clone() };
         if !self.is_in_doubt(store.floor.series()) {
@@ -100,6 +102,21 @@ impl Completeness {
         store.write(keyspace::UNPROVEN, &next, ctx.disk)?;
         self.unproven = next;
         Ok(())
+    }
+
+    /// Restricts a newly loaded floor to the complete slots. If the floor's record omits a complete slot, the log may
+    /// have lost that slot's data along with a later record. A floor would then delete the data on every replica.
+    pub fn restore_floor(&mut self, store: &mut Store, ctx: &mut Context) {
+        let series = store.floor.series();
+        if series == 0 {
+            return;
+        }
+        let (recorded, omitted): (Vec<_>, Vec<_>) =
+            self.complete_slots(series, ctx).partition(|&slot| store.floor.of(slot) > 0);
+        store.floor.place(recorded.into_iter());
+        if !omitted.is_empty() && self.doubt(&omitted, store, ctx).is_err() {
+            self.unproven = Unproven::all(ctx.identity.series);
+        }
     }
 
     /// Returns whether a floor at `series` has to leave out any slots.
@@ -263,5 +280,15 @@ mod tests {
         assert!(!bench.act(|_, ctx| complete.is_complete(slot, ctx)));
         bench.act(|replica, ctx| complete.add([slot].into_iter(), &mut replica.store, ctx));
         assert!(bench.act(|_, ctx| complete.is_complete(slot, ctx)));
+    }
+
+    #[test]
+    fn a_restart_never_extends_the_floor_beyond_its_record() {
+        let (mut bench, mut complete) = (Bench::new(3), Completeness::default());
+        bench.shared.identity.series = 3;
+        bench.replica.store.floor = crate::node::replica::floor::Floor::new(2, [Slot(7)].into_iter());
+        bench.act(|replica, ctx| complete.restore_floor(&mut replica.store, ctx));
+        assert_eq!([7, 8].map(|slot| bench.replica.store.floor.of(Slot(slot))), [2, 0]);
+        assert!(!complete.is_proven(Slot(8), 2) && complete.is_proven(Slot(8), 4));
     }
 }

@@ -42,11 +42,6 @@ impl Floor {
         self.series
     }
 
-    /// Suspends the floor for all slots because the layout may have changed. [`Floor::place`] reinstates the floor.
-    pub fn suspend(&mut self) {
-        self.slots = SlotSet::default();
-    }
-
     /// Returns a floor for the given slots.
     pub fn new(series: u32, slots: impl Iterator<Item = Slot>) -> Floor {
         let mut floor = Floor { series, slots: SlotSet::default() };
@@ -56,7 +51,7 @@ impl Floor {
 
     /// Restricts the floor to `slots`, whose data must be complete on this node.
     pub fn place(&mut self, slots: impl Iterator<Item = Slot>) {
-        self.suspend();
+        self.slots = SlotSet::default();
         self.extend(slots);
     }
 

@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
 use crate::repair::hint::{HintIndex, LASTING};
-use crate::storage::{KeyRange, OnDamage, Position, ReadError};
+use crate::storage::{OnDamage, Position, ReadError};
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
 struct StoredHint {
@@ -32,16 +32,9 @@ pub struct Saved {
     pub position: Position,
 }
 
-/// Indexes the hints in a range of engine keys, skipping any that are already indexed.
-pub fn index(
-    hints: &mut HintIndex,
-    range: &KeyRange,
-    store: &mut Store,
-    disk: &mut dyn Disk,
-) -> Result<(), ReadError> {
+/// Indexes the readable hints, skipping any that are already indexed.
+pub fn index(hints: &mut HintIndex, store: &mut Store, disk: &mut dyn Disk) -> Result<(), ReadError> {
     let (from, to) = keyspace::hint_range();
-    // Appending a zero byte to a key yields its immediate successor.
-    let (from, to) = (from.max(range.first.to_vec()), to.min([&range.last, &[0][..]].concat()));
     store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && !hints.has(target, key)

@@ -278,4 +278,26 @@ mod tests {
         });
         assert_eq!((tables[1].len(), tables[1][0]), (3, tables[0][0]));
     }
+
+    #[test]
+    fn no_truncation_of_the_manifest_can_make_a_pinned_batch_disappear_unnoticed() {
+        let mut bench = Bench::new(1);
+        assert!(stage(&mut bench, "a"));
+        seal(&mut bench);
+        run_job(&mut bench);
+        bench.sync();
+        assert!(bench.replica.store.engine.pin_ingestions(&mut bench.disk));
+        let files = bench.disk.list().expect("the disk works");
+        let manifest = *files.iter().find(|file| file.kind == FileKind::Manifest).expect("a manifest");
+        let whole = bench.disk.len(manifest).expect("the file exists");
+        for len in 0..=whole {
+            let mut disk = bench.disk.clone();
+            disk.truncate(manifest, len).expect("the disk works");
+            assert_eq!(
+                Store::look(bench.shared.config.storage.clone(), &mut disk).is_ok(),
+                len == whole,
+                "{len} bytes"
+            );
+        }
+    }
 }

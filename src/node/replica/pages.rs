@@ -61,16 +61,24 @@ pub fn list(
 pub fn keys(
     store: &mut Store,
     part: &Part,
+    on_damage: OnDamage,
     budget: &mut usize,
     disk: &mut dyn Disk,
 ) -> Result<Vec<Bytes>, ReadError> {
     let (from, to, mut keys) = (keyspace::place(&part.from), keyspace::place(&part.to), Vec::new());
-    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
+    store.scan_with(on_damage, &from, &to, disk, |_, engine_key, value| {
         keys.extend(keyspace::parse_data_key(engine_key).map(|(_, key)| Bytes::new(key)));
         *budget = budget.saturating_sub(weight(value.len()));
         *budget > 0
     })?;
     Ok(keys)
+}
+
+/// Returns the ranges within `part` that are known to be damaged.
+pub fn damaged(store: &mut Store, part: &Part, disk: &mut dyn Disk) -> Vec<Part> {
+    let suspects = store.engine.suspects(disk);
+    let ranges = suspects.iter().flat_map(|suspect| &suspect.ranges);
+    ranges.filter_map(|range| keyspace::part(&range.first, &range.last)?.within(part)).collect()
 }
 
 /// Reads a page of `part`, restricted to the slots `shared` with the requesting node. The page also lists any ranges in
@@ -85,11 +93,8 @@ pub fn gather(
     let mut content = Content { part, entries: Vec::new(), unknown: Vec::new(), may_pass: false, next: None };
     fill(&mut content, store, shared, limits, disk)?;
     // The damaged ranges must be listed after the scan, because the scan itself may find damage.
-    let covered = content.covered();
-    let suspects = store.engine.suspects(disk);
-    let ranges = suspects.iter().flat_map(|suspect| &suspect.ranges);
-    let unknown = ranges.filter_map(|range| keyspace::part(&range.first, &range.last)?.within(&covered));
-    content.unknown = unknown.filter(|part| part.slots().any(shared)).collect();
+    content.unknown = damaged(store, &content.covered(), disk);
+    content.unknown.retain(|part| part.slots().any(shared));
     content.may_pass = !content.unknown.is_empty() && store.engine.may_pass(disk);
     content.limit_unknown(limits.refetch_unknown);
     Ok(content)

@@ -163,7 +163,7 @@ impl Store {
     /// `max` entries; [`Store::count`] has to do the rest.
     pub fn new(engine: Engine, max: usize, disk: &mut dyn Disk) -> Result<Store, ReadError> {
         let mut store = Store::over(engine, disk);
-        store.floor.suspend();
+
         store.saved = SavedTrees::open(&mut store.engine, disk);
         store.count(max, disk)?;
         Ok(store)
@@ -253,6 +253,14 @@ impl Store {
     /// Returns a key's floor: the series below which this node has every write to that key.
     pub fn floor_of(&self, key: &[u8]) -> u32 {
         self.floor.of(slot_of(key))
+    }
+
+    /// Logs the floor's present slots, after their data. If the write fails, a restart withholds the floor from any new
+    /// slots until the next sweep.
+    pub fn record_floor(&mut self, disk: &mut dyn Disk) {
+        if self.floor.series() > 0 {
+            self.floor.record(&mut self.engine, disk).ok();
+        }
     }
 
     /// Returns the floor's series, regardless of which slots the floor applies to.

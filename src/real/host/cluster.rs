@@ -114,6 +114,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "scaling_paused_seconds": status.scaling_pause.as_millis() / 1000,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
         "missing_majority": names(&look.missing_majority()),
+        "may_force": look.may_force(),
         "without_vote": names(&look.without_vote()),
         "changed_members": names(&look.changed_members()),
         "sweep_waits_for": names(&look.sweep_waits_for()),

@@ -38,7 +38,8 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 warn!("an operator has forced a new layout without a majority of the members");
             }
             Fact::LayoutLost => warn!(
-                "the layout file is damaged: fetching the layouts from the other members; check the health of the disk"
+                "the layout file is damaged or missing: waiting up to an hour for any other members to send the \
+                 layouts; check the health of the disk"
             ),
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
@@ -59,26 +60,39 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 generation,
                 "the data directory is new or outdated: rebuilding this node's data from its peers"
             ),
-            Fact::ReserveReleased => warn!(
-                "the disk is full, so this node cannot store writes: free up space or expand the file system"
-            ),
-            Fact::ReserveRestored => info!("the disk has space again"),
-            Fact::SpaceShort => warn!(
-                "the disk is almost full, so this node stores only deletes: delete keys, free up space or add nodes"
-            ),
-            Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
-            Fact::DamageTooLarge => warn!(
-                "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
-                 at the same address with an empty one"
-            ),
-            Fact::DamageFound => {
-                warn!(
-                    "a table is damaged: fetching its keys from the other replicas; check the health of the disk"
-                );
-            }
-            Fact::DamageRepaired => info!("a damaged table has been repaired"),
-            _ => {}
+            _ => log_disk(*fact),
         }
+    }
+}
+
+fn log_disk(fact: Fact) {
+    match fact {
+        Fact::ReserveReleased => warn!(
+            "the disk is full, so this node cannot store writes: free up space or expand the file system"
+        ),
+        Fact::ReserveRestored => info!("the disk has space again"),
+        Fact::SpaceShort => warn!(
+            "the disk is almost full, so this node stores only deletes: delete keys, free up space or add nodes"
+        ),
+        Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
+        Fact::DamageTooLarge => warn!(
+            "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
+             at the same address with an empty one"
+        ),
+        Fact::DamageFound => {
+            warn!(
+                "a table is damaged: fetching its keys from the other replicas; check the health of the disk"
+            );
+        }
+        Fact::RepairDeferred => warn!(
+            "a table is unreadable: it will be repaired if the errors persist; check the health of the disk"
+        ),
+        Fact::DamageRemains => warn!(
+            "a table is damaged, and no other replica has its keys: check the health of the disk; if reads keep \
+             failing, stop this node and run `kvnode data verify`"
+        ),
+        Fact::DamageRepaired => info!("a damaged table has been repaired"),
+        _ => {}
     }
 }
 

@@ -114,7 +114,7 @@ pub fn check_authority(
     placement: &Placement,
     status: &Status,
 ) -> Result<(), String> {
-    if placement.layout().member(status.node).is_none() {
+    if placement.layout().member(status.node).is_none() && !look.may_force() {
         return Err("ERR this node is not a member and cannot change the cluster: ask a member; \
                     KV.CLUSTER STATUS shows which nodes have slots"
             .into());

@@ -167,6 +167,7 @@ fn copy_members(node: &Remote, before: &[Moment], partial: &Path) -> io::Result<
 
 /// Copies the data directory of the member at `index`.
 fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
+    let mut missed = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
         let gone = || error(ErrorKind::NotFound, partial, "the member has stopped: retry the backup");
         let moment = describe(node)?.into_iter().nth(index).ok_or_else(gone)?;
@@ -174,7 +175,7 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
             let what = "cannot find the node's data here: run this command on the node's machine";
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
-        if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial)? {
+        if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial, &mut missed)? {
             return Ok(());
         }
     }
@@ -225,7 +226,7 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
 
 /// Copies the tables listed in `partial`'s manifest and deletes any copied tables that are no longer listed. Returns
 /// false if any tables are still missing.
-fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
+fn copy_tables(folder: &Path, partial: &Path, missed: &mut BTreeSet<FileName>) -> io::Result<bool> {
     let live: BTreeSet<FileName> = look(partial, false)?.tables.iter().map(|table| table.file).collect();
     let copied: BTreeSet<FileName> = files(partial)?.into_iter().collect();
     for file in copied.difference(&live).filter(|file| file.kind == FileKind::Table) {
@@ -240,7 +241,13 @@ fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
         match File::open(&from) {
             Ok(file) if opened.len() < OPEN_MAX => opened.push((file, to)),
             Ok(_) => is_complete = false,
-            Err(error) if error.kind() == ErrorKind::NotFound => is_complete = false,
+            // A table that the node has replaced is no longer listed in the next round.
+            Err(cause) if cause.kind() == ErrorKind::NotFound && missed.insert(*file) => is_complete = false,
+            Err(cause) if cause.kind() == ErrorKind::NotFound => {
+                let what = "the node needs this table, but it is missing: put it back, or wait until the node has \
+                            fetched its keys from other replicas";
+                return Err(error(cause.kind(), &from, what));
+            }
             Err(cause) => return Err(error(cause.kind(), &from, cause)),
         }
     }

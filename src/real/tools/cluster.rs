@@ -215,6 +215,9 @@ fn lost_majority(reply: &Value) -> Option<String> {
         ),
         None => "Too few members are up to agree on a change. ".into(),
     };
+    if reply["may_force"] == false {
+        return Some(format!("\n{reason}This node is not a member: ask a member for its status.\n"));
+    }
     Some(format!(
         "\n{reason}Restart the missing nodes.\n\
          If they are running, this node may be the one that is cut off: ask one of them for its status.\n\

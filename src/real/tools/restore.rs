@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use std::vec::Vec;
 
 use crate::disk::{FileKind, FileName};
+use crate::node::cluster::notes::Notes;
 use crate::node::identity::{self, IdentityError, IdentityFlaw};
 use crate::node::open::OpenError;
 use crate::real::config::NodeConfig;
@@ -28,7 +29,13 @@ const SWEEPS_MAX: u128 = 200_000;
 
 /// Copies `backup` to the data directory specified in `config` and verifies the copy. The directory must be empty.
 /// If `layout` is set, the backup must have been taken under that layout alone. Returns the text to print.
-pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: bool) -> io::Result<String> {
+pub fn run(
+    backup: &Path,
+    config: &NodeConfig,
+    layout: Option<u32>,
+    is_whole_cluster: bool,
+    as_json: bool,
+) -> io::Result<String> {
     let inventory = Inventory::read(backup)?;
     if let Some(flaw) = inventory.as_ref().and_then(|inventory| inventory.check_members(backup)) {
         return Err(error(ErrorKind::InvalidData, backup, format!("{flaw}; use another backup. {SALVAGE}")));
@@ -44,6 +51,9 @@ pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: boo
     let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
     let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
+    if !is_whole_cluster {
+        check_has_peers(backup, members.len())?;
+    }
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
     for (index, (backup, target)) in targets().enumerate() {
         copy(backup, target)?;
@@ -103,6 +113,19 @@ fn doubt(restored: usize, configured: usize) -> String {
         );
     }
     doubt
+}
+
+/// Refuses a backup whose `members` were the whole cluster. They would decide on layouts and sweep deleted keys without
+/// asking any node that has joined since, and that node's newer keys would then count as deleted.
+fn check_has_peers(backup: &Path, members: usize) -> io::Result<()> {
+    let history = Notes::read(&mut ReadOnly::new(backup)).ok().and_then(|notes| notes.history);
+    if history.is_none_or(|history| history.newest().members().len() > members) {
+        return Ok(());
+    }
+    let what = "the backup was taken while this node was the whole cluster. If other nodes have joined since, \
+                restoring it can erase their newer data: start this node with an empty directory instead. If there \
+                are no other nodes, or you have emptied their directories, pass `--whole-cluster`";
+    Err(error(ErrorKind::InvalidInput, backup, what))
 }
 
 /// If a slot moved between two nodes' backups, each backup may lack the slot's data.

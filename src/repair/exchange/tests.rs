@@ -96,7 +96,7 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
                 | Action::Proceed { .. }
                 | Action::Supply { .. }
                 | Action::Receive(..)
-                | Action::Take(_)
+                | Action::Take(..)
                 | Action::Agree { .. } => {
                     panic!("unexpected action: no replica is damaged")
                 }

@@ -236,4 +236,20 @@ mod tests {
         assert_eq!(ended.verdict, Verdict::Safety);
         assert!(ended.reasons[0].contains("planted"), "{:?}", ended.reasons);
     }
+
+    #[test]
+    fn the_last_read_must_return_the_expected_values() {
+        let verdict = |wanted: &str| {
+            let text = format!(
+                "[cluster]\nnodes = 1\nn = 1\n[run]\nduration = '3s'\n[expect]\nlast_read = {{ {wanted} }}\n[clients]\n\
+                 operations = [{{ at = '1s', client = 0, op = 'put', key = 'k0', value = '1', node = 'n1' }},\n\
+                 {{ at = '2s', client = 0, op = 'get', key = 'k0', node = 'n1' }}]"
+            );
+            run(Arc::new(Scenario::read(&text, "read").expect("a scenario")), 1, false, &mut |_| {}).verdict
+        };
+        assert_eq!(
+            ["k0 = ['1']", "k0 = []", "k1 = []"].map(verdict),
+            [Verdict::Pass, Verdict::Safety, Verdict::Vacuous]
+        );
+    }
 }

@@ -19,6 +19,7 @@ use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
 use super::{drawing, narrative};
 use crate::base::time::Instant;
+use crate::node::fact::Fact;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::report::failure::{self, Suggestion, Summary};
@@ -138,6 +139,14 @@ impl<'a> Explanation<'a> {
         stuck.chain(self.last_frames.as_deref()).collect()
     }
 
+    /// Explains each fact that the diagram names.
+    fn glossary(&self) -> Vec<String> {
+        let named: BTreeSet<&str> =
+            self.diagram().rows.iter().flat_map(|(_, row)| row.facts.iter().copied()).collect();
+        let facts = Fact::ALL.iter().filter(|fact| named.contains(fact.name()));
+        facts.map(|fact| format!("{}: {}", fact.name(), fact.about())).collect()
+    }
+
     /// Returns the debugger address of the last event in the diagram.
     fn last_address(&self) -> String {
         let last =
@@ -163,6 +172,10 @@ impl<'a> Explanation<'a> {
             ("story", story.collect()),
             ("what happened", diagram.text(width)),
             ("in the end", self.stuck().iter().map(|line| wrap::beside("  ", line, width)).collect()),
+            (
+                "facts in brackets",
+                self.glossary().iter().map(|line| wrap::beside("  - ", line, width)).collect(),
+            ),
             ("causes", wrap::beside("  ", &causes(&self.needed), width)),
             ("nearest run that passes", wrap::beside("  ", &self.way_out(), width)),
         ] {
@@ -193,6 +206,7 @@ impl<'a> Explanation<'a> {
             origin => self.from.clone(),
             story => story.collect::<Vec<_>>(),
             diagram => self.svg(),
+            glossary => self.glossary(),
             causes => causes(&self.needed),
             legend => self.ended.reasons.iter().find_map(|reason| legend(reason)),
             nearest => self.way_out(),
@@ -216,6 +230,7 @@ impl<'a> Explanation<'a> {
             "copied_after": self.copy.as_ref().map(|(after, _)| after),
             "copied_with": self.copy.as_ref().map(|(_, commands)| commands),
             "stuck": self.stuck(),
+            "glossary": self.glossary(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {
                 json!({ "address": address(nearest), "text": self.way_out(), "rows": nearest.rows })

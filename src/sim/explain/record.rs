@@ -17,6 +17,7 @@ use crate::base::time::Instant;
 use crate::node::fact::Fact;
 use crate::node::timer::Timer;
 use crate::node::wire;
+use crate::sim::explain::files;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
 use crate::sim::world::World;
@@ -153,6 +154,8 @@ pub struct Recorder {
     facts: Vec<u64>,
     /// The number of frames sent and log entries written before the last event.
     actions: u64,
+    /// Each node's generation and number of durable log entries when it last ran.
+    lives: BTreeMap<usize, (u32, u64)>,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -194,8 +197,10 @@ impl Recorder {
                     self.row_for(world, host, self.input_of(world.events())).changes.push(what.clone());
                     continue;
                 }
-                Observation::Stopped { host } => (host, "stopped"),
-                Observation::Started { host } if world.hosts()[host].boot > 1 => (host, "started"),
+                Observation::Stopped { host } => (host, "stopped".into()),
+                Observation::Started { host } if world.hosts()[host].boot > 1 => {
+                    (host, self.restart(world, host))
+                }
                 _ => continue,
             };
             self.unsynced.remove(&host);
@@ -203,9 +208,33 @@ impl Recorder {
                 let action = &world.faults()[*index].action;
                 matches!(*action, Action::Crash { node, .. } | Action::Stop { node } if node == host)
             };
-            let row = self.add(world, host, what, self.input_of(world.events()));
+            let row = self.add(world, host, &what, self.input_of(world.events()));
             row.faults.extend(in_force(world).filter(downs));
         }
+        let nodes =
+            world.hosts().iter().enumerate().filter_map(|(number, host)| Some((number, host.node.as_ref()?)));
+        self.lives
+            .extend(nodes.map(|(number, node)| (number, (node.sender().generation.count, node.durable().0))));
+    }
+
+    /// Describes a restart, including anything that the node has forgotten.
+    fn restart(&self, world: &World, host: usize) -> String {
+        let mut text = String::from("started");
+        let Some((node, &(before, durable))) = world.hosts()[host].node.as_ref().zip(self.lives.get(&host))
+        else {
+            return text;
+        };
+        let (generation, recovered) = (node.sender().generation.count, node.appended().0);
+        if recovered < durable {
+            text += &format!(
+                " with only {recovered} of the {durable} log entries that it had considered durable"
+            );
+        }
+        if generation <= before {
+            text +=
+                &format!(" (as generation {generation}, although it had already been generation {before})");
+        }
+        text
     }
 
     /// Records which nodes changed their data for the key, synced that data, or stored or deleted a hint during the
@@ -313,11 +342,6 @@ impl Recorder {
         let (at, event) = world.next_event()?;
         let number = world.events() + 1;
         let row = |kind, what| Row::new(number, at, kind, what);
-        let inside = |node: u32, kind, what: &str| Row {
-            to: Some(Lane::Node(node + 1)),
-            concerns_key: false,
-            ..row(kind, what.into())
-        };
         match event {
             Event::Deliver { from, to, frame, .. } => {
                 let (sender, recipient) = (*from as usize, *to as usize);
@@ -365,17 +389,7 @@ impl Recorder {
                 let faults = in_force(world).filter(|index| world.faults()[*index].action.ends()).collect();
                 Some(Row { faults, ..row(Kind::Fault, "clients stop and all faults end".into()) })
             }
-            Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync completes")),
-            Event::Slice { node, .. } => Some(inside(*node, Kind::Job, "a background job runs")),
-            Event::Wake { node, .. } => {
-                let (what, is_chance) = wake(&world.hosts()[*node as usize], at);
-                Some(Row { is_chance, ..inside(*node, Kind::Change, what) })
-            }
-            Event::Reboot { node } => Some(inside(*node, Kind::Fault, "the power fails")),
-            Event::Start { node } | Event::Supervise { node, .. } => {
-                Some(inside(*node, Kind::Change, "the node starts"))
-            }
-            _ => None,
+            _ => inside(world, event, number, at),
         }
     }
 
@@ -406,6 +420,33 @@ impl Recorder {
         let (from, to) = (Some(Lane::Node(from)), Some(Lane::Node(to)));
         let row = Row::new(event, at, Kind::Frame, what);
         Row { from, to, concerns_key, carries_data, is_routine, is_chance, ..row }
+    }
+}
+
+/// Returns the row for an event within one host.
+fn inside(world: &World, event: &Event, number: u64, at: Instant) -> Option<Row> {
+    let row = |node: u32, kind, what: &str| Row {
+        to: Some(Lane::Node(node + 1)),
+        concerns_key: false,
+        ..Row::new(number, at, kind, what.into())
+    };
+    match event {
+        Event::Synced { node, sync, .. } => {
+            Some(row(*node, Kind::Sync, &files::sync(&world.hosts()[*node as usize], *sync)))
+        }
+        Event::Slice { node, .. } => Some(row(*node, Kind::Job, "a background job runs")),
+        Event::Wake { node, .. } => {
+            let (what, is_chance) = wake(&world.hosts()[*node as usize], at);
+            Some(Row { is_chance, ..row(*node, Kind::Change, what) })
+        }
+        Event::Reboot { node } => {
+            let logs = files::logs(&world.hosts()[*node as usize]);
+            Some(row(*node, Kind::Fault, &format!("the power fails ({logs})")))
+        }
+        Event::Start { node } | Event::Supervise { node, .. } => {
+            Some(row(*node, Kind::Change, "the node starts"))
+        }
+        _ => None,
     }
 }
 

@@ -86,6 +86,7 @@ pub fn names(message: &Message, name: &Bytes) -> bool {
             Exchange::Keys(page) => page.listing.entries.iter().any(|(key, _)| key == name),
             Exchange::Want { keys, .. } => keys.contains(name),
             Exchange::Content { content, .. }
+            | Exchange::ContentWithFloor { content, .. }
             | Exchange::Transferred { page: TransferPage { content, .. }, .. }
             | Exchange::TransferredWithFloor { page: TransferPage { content, .. }, .. } => {
                 content.entries.iter().any(|(key, _)| key == name)
@@ -106,7 +107,8 @@ pub fn carries_data(message: &Message) -> bool {
         Message::Register { ask, .. } => matches!(**ask, RegisterAsk::Accept(_)),
         Message::Registered { answer, .. } => matches!(**answer, RegisterAnswer::Holds { .. }),
         Message::Exchange(exchange) => {
-            matches!(**exchange, Exchange::Content { .. }) || exchange.transferred().is_some()
+            matches!(**exchange, Exchange::Content { .. } | Exchange::ContentWithFloor { .. })
+                || exchange.transferred().is_some()
         }
         _ => false,
     }
@@ -304,7 +306,7 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
         Exchange::More(_) => "asks for more keys",
         Exchange::Want { .. } => "asks for data that differs",
         Exchange::Refetch { .. } => "asks for lost data",
-        Exchange::Content { .. } => "returns lost data",
+        Exchange::Content { .. } | Exchange::ContentWithFloor { .. } => "returns lost data",
         Exchange::Transfer { .. } => "asks for its missing slots",
         Exchange::Transferred { .. } | Exchange::TransferredWithFloor { .. } => "transfers slots",
         Exchange::Census { .. } => "compares hashes for a sweep",

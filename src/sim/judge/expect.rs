@@ -56,6 +56,26 @@ fn hold(
     }
 }
 
+fn last_read(expect: &Expect, history: &[Operation]) -> Check {
+    let mut findings = Findings::default();
+    for (key, wanted) in &expect.last_read {
+        let Some(read) = history.iter().rfind(|one| !one.is_write() && *one.key == *key.as_bytes()) else {
+            findings.add(|| Finding::new(NOT_MEASURED, format!("no client read {key}")));
+            continue;
+        };
+        let wanted_bytes: BTreeSet<&[u8]> = wanted.iter().map(String::as_bytes).collect();
+        let is_right = match &read.result {
+            End::Found { values, .. } => wanted_bytes == values.iter().map(|value| &**value).collect(),
+            _ => false,
+        };
+        if !is_right {
+            findings
+                .add(|| Finding::new("other-values", format!("{read} did not return {wanted:?}")).by(read));
+        }
+    }
+    findings.conclude("last-read", format!("{} keys, each with the expected values", expect.last_read.len()))
+}
+
 /// Checks the promises that can be judged from the history alone.
 pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -64,6 +84,7 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
         checks.push(available(limit, history));
     }
     checks.extend(expect.served.as_ref().map(|wanted| served(wanted, history)));
+    checks.extend((!expect.last_read.is_empty()).then(|| last_read(expect, history)));
     checks.extend(expect.throughput.map(|least| throughput(least, history)));
     if !expect.latency.is_empty() {
         let mut findings = Findings::default();

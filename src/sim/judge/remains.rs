@@ -82,7 +82,7 @@ impl Remains {
         self.store.appended()
     }
 
-    /// Returns the floor stored on disk. When it next starts, the node applies this floor to all its complete slots.
+    /// Returns the floor stored on disk.
     pub fn floor(&self) -> u32 {
         self.store.floor_series()
     }

@@ -40,6 +40,7 @@ pub(super) struct File {
     availability: Option<As<Ppm>>,
     failures: Option<Spanned<u64>>,
     served: Option<Served>,
+    last_read: BTreeMap<String, Vec<String>>,
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
     staleness: Staleness,
@@ -138,6 +139,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         breaks,
         availability,
         served: file.served.map(|served| served.check(stage)).transpose()?,
+        last_read: file.last_read,
         throughput: file.throughput.map(|share| share.0),
         latency: file
             .latency

@@ -1,5 +1,7 @@
 //! [`Expect`]: what a scenario expects of its runs, beyond the checks that every run must pass.
 
+use std::collections::BTreeMap;
+use std::string::String;
 use std::vec::Vec;
 
 use crate::base::rng::Ppm;
@@ -42,6 +44,8 @@ pub struct Expect {
     pub breaks: Vec<Guarantee>,
     pub availability: Option<Availability>,
     pub served: Option<Served>,
+    /// The values that the last read of each key must return, in any order.
+    pub last_read: BTreeMap<String, Vec<String>>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.
     pub throughput: Option<Ppm>,
     /// Latency limits for successful operations, in nanoseconds.

@@ -36,9 +36,9 @@ impl Failure {
     }
 
     /// Returns whether the failure keeps its meaning in a plan. Clients that wait for a stalled cluster send fewer
-    /// requests, and a plan would list that gap as part of the workload.
+    /// requests, and a plan would list that gap as part of the workload. An expected value depends on every write.
     pub fn can_be_listed(&self) -> bool {
-        self.check != "throughput"
+        self.check != "throughput" && self.check != "last-read"
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a

@@ -230,6 +230,13 @@ impl SimDisk {
         self.inodes.values().any(|inode| inode.is_damaged)
     }
 
+    /// Returns whether a fault has changed the contents of a log or a manifest.
+    pub fn has_damaged_log(&self) -> bool {
+        self.names.iter().any(|(file, inode)| {
+            matches!(file.kind, FileKind::Wal | FileKind::Manifest) && self.inodes[inode].is_damaged
+        })
+    }
+
     /// Returns the number of table files that faults have damaged.
     pub fn damaged_tables(&self) -> usize {
         let tables = self.names.iter().filter(|(file, _)| file.kind == FileKind::Table);

@@ -378,6 +378,11 @@ impl Host {
         }
     }
 
+    /// Returns the target of a sync in progress.
+    pub fn sync_target(&self, sync: u64) -> Option<SyncTarget> {
+        self.syncs.get(&sync).map(|sync| sync.target)
+    }
+
     /// Completes a sync.
     pub fn synced(&mut self, sync: u64) -> Then {
         let Sync { mark, by, .. } = self.syncs.remove(&sync).expect("a sync completes only once");

@@ -94,7 +94,7 @@ impl Engine {
         let temps = [first, first + 1].map(|number| FileName::new(FileKind::Temp, number));
         let rest = ManifestEdit { damaged: self.damaged.iter().copied().collect(), ..self.empty_edit() };
         let snapshot = manifest::snapshot(&self.levels, &rest, self.config.edit_tables);
-        let rewritten = self.manifest.rewrite(snapshot, temps, disk);
+        let rewritten = self.manifest.rewrite(&snapshot, temps, disk);
         rewritten.map_err(|why| self.poison(Operation::Append(self.manifest.file()), why))
     }
 

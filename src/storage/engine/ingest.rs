@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use super::{Compaction, Engine, EngineStatus, PendingEdit, Purpose, Work};
 use crate::base::bytes::Bytes;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::error::{Operation, Poisoned};
 use crate::storage::job::Job;
 use crate::storage::job::write::{Cut, IngestInput};
@@ -104,6 +104,7 @@ impl Engine {
         let is_due = |pending: &PendingEdit| pending.is_unconfirmed && pending.number <= durable;
         let Some(index) = self.pending.iter().position(is_due) else { return Ok(()) };
         self.pending[index].is_unconfirmed = false;
+        self.has_unpinned = true;
         match self.manifest.append(&self.empty_edit(), disk) {
             Ok(number) => self.pending[index].number = number,
             // The next edit will serve the same purpose.
@@ -111,6 +112,19 @@ impl Engine {
             Err(why) => return Err(self.poison(Operation::Append(self.manifest.file()), why)),
         }
         Ok(())
+    }
+
+    /// Ensures that recovery would notice the loss of any completed ingestion, even if the whole end of the manifest
+    /// were lost. This blocks on two syncs, so call it once after many batches. Returns whether it has succeeded.
+    pub fn pin_ingestions(&mut self, disk: &mut dyn Disk) -> bool {
+        if self.has_unpinned && matches!(self.status, EngineStatus::Open) && disk.responds() {
+            let temp = FileName::new(FileKind::Temp, self.take_files(1).start);
+            match self.manifest.pin(temp, disk) {
+                Ok(is_pinned) => self.has_unpinned = !is_pinned,
+                Err(why) => drop(self.poison(Operation::Append(temp), why)),
+            }
+        }
+        !self.has_unpinned
     }
 
     /// Returns whether an ingestion is in progress. One that ends during [`Engine::synced`] has succeeded; one that

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::time::{Duration, Instant};
-use crate::causal::types::edit::Edit;
+use crate::causal::types::edit::{Edit, Update};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -89,8 +89,8 @@ fn awaits_hints(route: &Route, ctx: &Context) -> bool {
 /// Returns the quorum whose copies this node must merge before it coordinates a client's write, if there is one.
 ///
 /// With a strict quorum, every edit and every plain delete catches up, so its effect and its reply are the same as on a
-/// single copy. A sloppy request saves the round trip, unless a stale copy would leave a removal without effect, or
-/// this node knows that it has missed writes.
+/// single copy. A sloppy request saves the round trip, unless a stale copy would leave a removal or a new expiry time
+/// without effect, or this node knows that it has missed writes.
 pub fn must_catch_up(
     command: &Command,
     route: &Route,
@@ -101,7 +101,8 @@ pub fn must_catch_up(
         Command::Edit { edits } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
             let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
-            edits.iter().any(Edit::removes) && route.placement.replicas(route.slot).iter().any(is_usable)
+            let needs_latest = |edit: &Edit| edit.removes() || matches!(edit.update, Update::Expire(_));
+            edits.iter().any(needs_latest) && route.placement.replicas(route.slot).iter().any(is_usable)
                 || awaits_hints(route, ctx) && certainty(route, ctx) != Certainty::Alone
         }
         Command::Edit { .. }

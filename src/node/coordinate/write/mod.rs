@@ -239,6 +239,13 @@ impl Writes {
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
         ctx.responses.earn();
+        // An earlier attempt may have ended before its second round, and no replica reports data that this node has.
+        let kind = kind(&request.command);
+        let missed = if numbered.again && kind == WriteKind::Plain && source == Source::Data {
+            numbered.siblings.missed_by(numbered.dot)
+        } else {
+            None
+        };
         let write = Box::new(WriteOp {
             asker,
             consistency: *consistency,
@@ -254,13 +261,13 @@ impl Writes {
             result: numbered.result,
             id: request.id,
             source,
-            kind: kind(&request.command),
+            kind,
             tally,
             keepers: Vec::new(),
             forgetful: Vec::new(),
             is_hasty: false,
             is_held_back: false,
-            beside: None,
+            beside: missed.map(Box::new),
             replied: false,
         });
         self.send_out(op, write, replica, ctx);

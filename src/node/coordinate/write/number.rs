@@ -241,6 +241,10 @@ fn number<V: Value>(
     let seen = seen_by_client(before, request, ctx)?;
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
+        // A second round would revive the value if another replica knows that it has been replaced.
+        if seen.is_none() && !basis.has_asked() && before.missed_by(dot).is_some() {
+            return Ok(None);
+        }
         return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot)));
     }
     let Some(actor) = choose_actor(before, basis, request, seen.as_ref(), numbering, ctx) else {

@@ -114,11 +114,12 @@ impl WriteOp {
 
     /// Returns the context token for the client.
     fn context(&self, cluster: ClusterId) -> Bytes {
-        match self.kind {
-            WriteKind::Count(_) | WriteKind::Edit => context::seal_typed(cluster, &self.key, &self.seen),
-            WriteKind::Plain | WriteKind::Again | WriteKind::WithContext => {
-                context::seal(cluster, &self.key, &self.seen)
-            }
+        // A plain write may cover the record of a deleted counter, which a coordinator that lacks it would erase.
+        let covers_record =
+            self.siblings.parts().iter().any(|part| part.is_of_counter() && self.seen.covers(part.dot));
+        match covers_record || matches!(self.kind, WriteKind::Count(_) | WriteKind::Edit) {
+            true => context::seal_typed(cluster, &self.key, &self.seen),
+            false => context::seal(cluster, &self.key, &self.seen),
         }
     }
 

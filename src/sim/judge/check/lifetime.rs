@@ -43,10 +43,10 @@ pub fn check(history: &[Operation]) -> Option<Check> {
 /// if all the others had ended before it began, by a margin that exceeds the difference between any two clocks.
 fn find_hidden(history: &[&Operation], findings: &mut Findings) {
     // Each write is paired with the time at which the earlier writes to its key had all ended.
-    let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> = BTreeMap::new();
+    let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> =
+        history.iter().filter(|one| one.lifetime.is_some()).map(|one| (&one.key, Vec::new())).collect();
     for write in history.iter().filter(|one| one.is_write() && one.class() != Class::Rejected) {
-        if write.lifetime.is_some() || writes.contains_key(&write.key) {
-            let earlier = writes.entry(&write.key).or_default();
+        if let Some(earlier) = writes.get_mut(&write.key) {
             earlier.push((write, earlier.last().map_or(0, |&(last, ended)| ended.max(end(last)))));
         }
     }

@@ -50,15 +50,23 @@ enum Episode {
     Suspension,
     Blackout,
     ReadErrors,
-    Rot,
-    FullDisk,
+    Machine(Trouble),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Trouble {
     HungDisk,
     LateFrames,
     WrongClock,
+    Rot,
+    FullDisk,
+    ShakyStart,
+    BadSectors,
+    DamageAtRest,
 }
 
 /// Each kind of episode, with the percentage of lifecycles that use it.
-const EPISODES: [(Episode, u32); 17] = [
+const EPISODES: [(Episode, u32); 20] = [
     (Episode::Leave, 50),
     (Episode::Capacity, 50),
     (Episode::Replicas, 30),
@@ -71,11 +79,14 @@ const EPISODES: [(Episode, u32); 17] = [
     (Episode::Suspension, 20),
     (Episode::Blackout, 20),
     (Episode::ReadErrors, 20),
-    (Episode::Rot, 20),
-    (Episode::FullDisk, 15),
-    (Episode::HungDisk, 15),
-    (Episode::LateFrames, 25),
-    (Episode::WrongClock, 10),
+    (Episode::Machine(Trouble::Rot), 20),
+    (Episode::Machine(Trouble::FullDisk), 15),
+    (Episode::Machine(Trouble::HungDisk), 15),
+    (Episode::Machine(Trouble::LateFrames), 25),
+    (Episode::Machine(Trouble::WrongClock), 10),
+    (Episode::Machine(Trouble::ShakyStart), 25),
+    (Episode::Machine(Trouble::BadSectors), 15),
+    (Episode::Machine(Trouble::DamageAtRest), 20),
 ];
 
 /// Draws everything that the file leaves open.
@@ -229,19 +240,40 @@ impl Plot {
             Episode::ReadErrors => {
                 format!("error = {{ {lasting}, {node}, on = 'read', share = '{}%' }}", log(draws, 16, 100))
             }
-            Episode::HungDisk => format!("stall = {{ {lasting}, {node} }}"),
-            // The other frames keep the node in the cluster, so sweeps and changes can overtake the late ones.
-            Episode::LateFrames => {
-                format!("reordering = {{ {lasting}, from = ['n{}'], share = '30%', by = '4s' }}", self.node)
-            }
-            Episode::WrongClock => format!(
-                "clock = {{ {lasting}, {node}, offset = '{}' }}",
-                pick(draws, &["+2s", "-2s", "+1m", "-1m"])
-            ),
-            Episode::Rot => {
-                format!("rot = {{ {at}, {node}, bits = {}, files = 'tables' }}", log(draws, 1, 16))
-            }
-            Episode::FullDisk => format!("full = {{ {lasting}, {node}, free = {} }}", log(draws, 0, 4_000)),
+            Episode::Machine(kind) => describe_trouble(kind, self.node, [&at, &briefly, &lasting], draws),
         }
+    }
+}
+
+/// Describes an episode that concerns only one machine. `times` holds its start, a brief period and a lasting one.
+fn describe_trouble(kind: Trouble, number: u64, times: [&str; 3], draws: &mut Stream) -> String {
+    let ([at, briefly, lasting], node) = (times, format!("node = 'n{number}'"));
+    let restart = format!("crash = {{ {briefly}, {node}, on = 'now' }}");
+    match kind {
+        // A node reads most of its notes only once, when it starts.
+        Trouble::ShakyStart => {
+            let share = 10 + draws.below(30);
+            format!("{restart}\nerror = {{ {lasting}, {node}, on = 'read', share = '{share}%' }}")
+        }
+        Trouble::BadSectors => {
+            format!("unreadable = {{ {lasting}, {node}, sectors = {} }}", log(draws, 1, 8))
+        }
+        Trouble::DamageAtRest => {
+            let (fault, unit) = pick(draws, &[("rot", "bits"), ("lost_write", "sectors")]);
+            format!("{restart}\n{fault} = {{ {at}, {node}, {unit} = 1, files = 'any' }}")
+        }
+        Trouble::HungDisk => format!("stall = {{ {lasting}, {node} }}"),
+        // The other frames keep the node in the cluster, so sweeps and changes can overtake the late ones.
+        Trouble::LateFrames => {
+            format!("reordering = {{ {lasting}, from = ['n{number}'], share = '30%', by = '4s' }}")
+        }
+        Trouble::WrongClock => format!(
+            "clock = {{ {lasting}, {node}, offset = '{}' }}",
+            pick(draws, &["+2s", "-2s", "+1m", "-1m"])
+        ),
+        Trouble::Rot => {
+            format!("rot = {{ {at}, {node}, bits = {}, files = 'tables' }}", log(draws, 1, 16))
+        }
+        Trouble::FullDisk => format!("full = {{ {lasting}, {node}, free = {} }}", log(draws, 0, 4_000)),
     }
 }

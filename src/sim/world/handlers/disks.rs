@@ -53,7 +53,7 @@ impl World {
                 let amount = disk.damage(what, files, &mut self.draws(index, node));
                 // A node detects damage to a table when it reads the table, but damage to the end of a log may look
                 // like a torn write, so the node might not notice the loss.
-                (node, amount, files == Files::Any, disk)
+                (node, amount, files == Files::Any && disk.has_damaged_log(), disk)
             }
             // The host currently has another node's disk, which this fault must not affect.
             Action::Wipe { node } | Action::Replace { node, .. } | Action::Restore { node, .. }

@@ -158,11 +158,13 @@ impl World {
         })
     }
 
-    /// Returns whether an `error` fault has ever made a read fail on `host`.
-    pub fn has_failed_reads(&self, host: usize) -> bool {
+    /// Returns whether reads on `host` have failed because of an `error` fault that began at least `ago`.
+    pub fn has_failed_reads(&self, host: usize, ago: Duration) -> bool {
         self.faults.iter().zip(&self.effects).any(|(fault, effect)| match fault.action {
             Action::Disk { node, what: DiskFault::Error { on: Asked::Read, .. } } => {
-                node == host && effect.effective
+                node == host
+                    && effect.effective
+                    && effect.began.is_some_and(|began| self.now.since(began) >= ago)
             }
             _ => false,
         })

@@ -8,7 +8,7 @@ use crate::disk::{Disk, DiskError};
 use crate::node::open::OpenError;
 use crate::node::outbox::{Halt, Outbox};
 use crate::sim::world::World;
-use crate::sim::world::disk::{DiskFault, Files, Unsynced};
+use crate::sim::world::disk::{Asked, DiskFault, Files, Unsynced};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Effect, Moment};
 use crate::sim::world::host::Doom;
@@ -225,7 +225,9 @@ impl World {
         let mut effective = self.faults.iter().zip(&self.effects).filter(|(_, effect)| effect.effective);
         effective.any(|(fault, _)| match fault.action {
             Action::Damage { files, .. } => files == Files::Any,
-            Action::Disk { what, .. } => !matches!(what, DiskFault::Full { .. }),
+            Action::Disk { what, .. } => {
+                matches!(what, DiskFault::Error { on: Asked::Write | Asked::Sync, .. })
+            }
             _ => false,
         })
     }
