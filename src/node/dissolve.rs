@@ -15,7 +15,6 @@ use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
-
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, hint_store, keyspace, promises};

@@ -125,7 +125,7 @@ impl Cluster {
         store: &mut Store,
         env: &mut Env,
     ) -> Cluster {
-        // A disk becomes whole only under a layout, so its file must have been deleted.
+        // A disk becomes whole only under a layout, so a whole disk without one has lost its layout file.
         let notes = notes.filter(|notes| notes.history.is_some() || identity.memory != Memory::Whole);
         let is_lost = notes.is_none();
         env.out.facts.extend(is_lost.then_some(Fact::LayoutLost));

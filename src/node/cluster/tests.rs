@@ -1,5 +1,4 @@
 use super::*;
-
 use crate::member::gossip::News;
 use crate::node::testing::{Bench, card};
 

@@ -326,7 +326,6 @@ mod tests {
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
-
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 

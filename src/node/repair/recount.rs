@@ -94,7 +94,6 @@ impl Recount {
 #[cfg(test)]
 mod tests {
     use super::*;
-
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
 
