@@ -45,7 +45,7 @@ with app.app_context():
     check("delete_memoized", lambda: (cache.delete_memoized(add), add(1, 2), len(calls))[1:], (3, 2))
     calls.clear()
     check("cached view", lambda: [app.test_client().get("/").text for _ in range(2)], ["call 1"] * 2)
-    # Each of these steps takes one to two seconds of CPU time on unoptimised nodes.
+    # Writing or clearing this many keys takes one to two seconds of CPU time on unoptimised nodes.
     many = {f"many{i}": "x" * 1000 for i in range(3000)}
     check("set_many of 3,000 entries", lambda: len(cache.set_many(many)), 3000, slow=30)
     check("clear", lambda: bool(cache.clear()), True, slow=30)
