@@ -61,7 +61,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, kills, replies, storage, fuzz, upgrade, mutants, causes]
+        part: [tests, kills, replies, libraries, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -69,6 +69,8 @@ jobs:
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy && rustup default 1.95.0
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y redis-server
         if: matrix.part == 'replies'
+      - run: sudo apt-get update -qq && xargs sudo apt-get install -qq -y < tests/clients/packages.txt
+        if: matrix.part == 'libraries'
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()

@@ -76,6 +76,28 @@ impl ClusterLoad {
     }
 }
 
+/// The load on the members in a zone that holds a copy of every key. Members in other zones cannot relieve them.
+#[derive(Clone, Copy, Debug)]
+pub struct ZoneLoad {
+    pub load: ClusterLoad,
+    pub has_spares: bool,
+}
+
+/// Returns the desired size of a cluster in which each of the `zones` has to carry its own load.
+pub fn wanted_with(cluster: ClusterLoad, zones: &[ZoneLoad]) -> usize {
+    let strained = zones.iter().filter(|zone| zone.load.wanted() > zone.load.members);
+    if strained.clone().next().is_some() {
+        // An autoscaler may keep adding nodes to the wrong zones, so it gets no more than an even spread would need.
+        let curable =
+            strained.filter(|zone| zone.has_spares || cluster.members < zones.len() * zone.load.wanted());
+        return cluster.members + curable.map(|zone| zone.load.wanted() - zone.load.members).sum::<usize>();
+    }
+    match zones.is_empty() || zones.iter().any(|zone| zone.load.wanted() < zone.load.members) {
+        true => cluster.wanted(),
+        false => cluster.members,
+    }
+}
+
 /// Defers resizing until the load has been high or low for a sustained period.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Trend {
@@ -87,17 +109,16 @@ impl Trend {
     /// Returns the current target size of the cluster.
     pub fn follow(
         &mut self,
-        load: ClusterLoad,
+        (members, wanted): (usize, usize),
         grow_after: Duration,
         shrink_after: Duration,
         now: Instant,
     ) -> usize {
-        let wanted = load.wanted();
-        let state = (load.members, wanted.cmp(&load.members));
+        let state = (members, wanted.cmp(&members));
         self.steady.take_if(|(steady, _)| *steady != state);
         let (_, since) = *self.steady.get_or_insert((state, now));
-        let wait = if wanted > load.members { grow_after } else { shrink_after };
-        if now.since(since) >= wait { wanted } else { load.members }
+        let wait = if wanted > members { grow_after } else { shrink_after };
+        if now.since(since) >= wait { wanted } else { members }
     }
 }
 
@@ -144,9 +165,23 @@ mod tests {
     }
 
     #[test]
+    fn each_zone_is_sized_for_its_own_load() {
+        // Each zone holds all the data, which would fill one disk to the given percentage.
+        let wanted = |sizes: [usize; 3], fill, has_spares| {
+            let zone = |members| ClusterLoad { members, fill, least: 1, ..ClusterLoad::default() };
+            let cluster = ClusterLoad { fill: 3 * fill, least: 3, ..zone(sizes.iter().sum()) };
+            wanted_with(cluster, &sizes.map(|members| ZoneLoad { load: zone(members), has_spares }))
+        };
+        assert_eq!([wanted([1, 1, 1], 81, false), wanted([2, 2, 1], 81, false)], [6, 6]);
+        assert_eq!([wanted([3, 2, 1], 81, false), wanted([3, 2, 1], 81, true)], [6, 7]);
+        assert_eq!([wanted([2, 2, 2], 50, false), wanted([2, 2, 2], 49, false)], [6, 5]);
+    }
+
+    #[test]
     fn only_sustained_load_resizes_the_cluster() {
         let mut trend = Trend::default();
-        let mut follow = |busy, at| trend.follow(load(5, busy, 0), Duration(10), Duration(100), Instant(at));
+        let mut follow =
+            |busy, at| trend.follow((5, load(5, busy, 0).wanted()), Duration(10), Duration(100), Instant(at));
         assert_eq!(
             [follow(90, 0), follow(60, 9), follow(90, 10), follow(90, 19), follow(90, 20)],
             [5, 5, 5, 5, 8]

@@ -330,10 +330,12 @@ impl ClusterView {
             && self.other_life(gossip).is_none()
     }
 
-    /// Switches to a higher generation and records the random number that identifies the node's current disk.
+    /// Switches to a higher generation and records the random number that identifies the node's current disk. That disk
+    /// may lack data, so the node no longer reports it as whole.
     pub fn reborn(&mut self, generation: Generation, birth: u64) {
         assert!(generation > self.me.card.generation, "the generation must increase");
         (self.me.card.generation, self.me.card.birth) = (generation, birth);
+        self.me.standing.whole = LayoutId::default();
         self.raises += 1;
     }
 

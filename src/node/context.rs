@@ -19,13 +19,17 @@ use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
-use crate::node::message::Message;
+use crate::node::message::{Message, NO_REPLY, PINGS_SINCE};
 use crate::node::outbox::{Outbox, Send, Target};
+use crate::node::pace::PATIENCE_MAX;
 use crate::node::request::Rejection;
 use crate::node::responses::{Absence, Responses};
 use crate::node::timer::{Timer, Timers};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
+
+/// The number of waits that fit into the timeout once the waits have stopped growing.
+const WAITS_MIN: u64 = 8;
 
 /// The state shared by all of a node's mechanisms.
 #[derive(Clone, Debug, Hash)]
@@ -134,6 +138,13 @@ impl Context<'_> {
         node == self.me() || self.view.usable(node) && !is_silent()
     }
 
+    /// Returns whether `node` responds or has only just fallen silent. A request that cannot succeed without such a
+    /// node waits for it.
+    pub fn may_respond(&self, node: NodeId) -> bool {
+        let is_stopping = || self.responses.is_stopping(node, self.view.generation(node));
+        self.responds(node) || self.usable(node) && !self.is_overdue(node) && !is_stopping()
+    }
+
     /// Returns whether `node` went silent and has not responded since. Requests with a single recipient avoid such
     /// nodes.
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
@@ -192,6 +203,32 @@ impl Context<'_> {
         }
     }
 
+    /// Sends a request again in case it was lost, unless it [may still be queued](crate::node::resends).
+    pub fn resend(&mut self, to: NodeId, request: Message) {
+        let (op, now) = (request.op().unwrap_or(NO_REPLY), self.now.mono);
+        if to != self.me() && !self.can_ping(to) {
+            self.responses.resends.unlimited = Some(op);
+        }
+        if !self.can_ping(to) || self.responses.resends.allow(to, op, request.value_bytes(), now) {
+            return self.send(to, request);
+        }
+        self.fact(Fact::ResendWithheld);
+        if self.responses.resends.take_ping(to, op, now) {
+            self.ping(to);
+        }
+    }
+
+    /// Returns whether `node` is a peer that is known to understand pings.
+    pub fn can_ping(&self, node: NodeId) -> bool {
+        self.view.version(node) >= Some(PINGS_SINCE)
+    }
+
+    pub fn ping(&mut self, node: NodeId) -> OpId {
+        let op = self.begin_question();
+        self.send(node, Message::Ping(op));
+        op
+    }
+
     /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not
     /// show in a node's frames.
     pub fn ask_whether_change_ended(&mut self, node: NodeId) {
@@ -221,6 +258,14 @@ impl Context<'_> {
         let late = self.now.mono + patience;
         self.timers.set(late, Timer::Late(op));
         late
+    }
+
+    /// Like [`Context::wait`], for an operation that has `waited` already. Each wait is as long as all earlier ones
+    /// combined, but the waits stop growing while the budget limits the resends.
+    pub fn wait_again(&mut self, op: OpId, waited: Duration) -> Instant {
+        let longest = self.config.consistency.timeout.divided(WAITS_MIN).max(PATIENCE_MAX);
+        let backs_off = self.responses.resends.unlimited.take() == Some(op);
+        self.wait(op, if backs_off { waited } else { waited.min(longest) })
     }
 
     /// Cancels a completed operation's deadline timer.

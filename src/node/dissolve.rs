@@ -15,7 +15,7 @@ use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
-use crate::node::replica::floor::Floor;
+
 use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
@@ -53,11 +53,8 @@ pub fn prepare(
 ) -> Result<(), StoreError> {
     prepare_keys(&due.keys, strong, replica, ctx)?;
     prepare_hints(due.hints, strong, hints, replica, ctx)?;
-    let store = &mut replica.store;
-    promises::forget_swept_series(store, ctx.disk)?;
-    Floor::default().record(&mut store.engine, ctx.disk)?;
-    store.floor = Floor::default();
-    Ok(store.engine.sync_now(ctx.disk)?)
+    promises::forget_swept_series(&mut replica.store, ctx.disk)?;
+    replica.store.discard_floor(ctx.disk)
 }
 
 fn prepare_keys(

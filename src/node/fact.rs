@@ -396,4 +396,8 @@ SweptDropped = "swept_dropped",
     SlotHot = "slot_hot",
     /// A node could not read a table, and began to wait for the read errors to pass before it repairs the table.
     RepairDeferred = "repair_deferred",
+    /// A node did not resend a late request, because the request might still have been waiting in a queue.
+    ResendWithheld = "resend_withheld",
+    /// A node requested a page again, but the source did not repeat it, because it might still be on its way.
+    PageWithheld = "page_withheld",
 }

@@ -23,6 +23,7 @@ use crate::node::replica::names::READ_MAX;
 use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, keyspace, note_error};
 use crate::quorum::write::Ack;
+use crate::repair::allowance::Allowance;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -35,6 +36,7 @@ pub struct Hints {
     /// Whether damage may have kept some hints out of the index.
     is_partial: bool,
     handoffs: BTreeMap<OpId, Handoff>,
+    allowances: BTreeMap<NodeId, Allowance>,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
     swept: Option<(u32, u64)>,
 }
@@ -50,6 +52,7 @@ struct Handoff {
     key: Bytes,
     /// The version of the hint that was sent.
     version: u64,
+    bytes: usize,
 }
 
 impl Hints {
@@ -57,7 +60,13 @@ impl Hints {
     pub fn open(store: &mut Store, disk: &mut dyn Disk) -> Result<Hints, ReadError> {
         let mut index = HintIndex::default();
         hint_store::index(&mut index, store, disk)?;
-        Ok(Hints { index, is_partial: store.engine.is_damaged(), handoffs: BTreeMap::new(), swept: None })
+        Ok(Hints {
+            index,
+            is_partial: store.engine.is_damaged(),
+            handoffs: BTreeMap::new(),
+            allowances: BTreeMap::new(),
+            swept: None,
+        })
     }
 
     /// Indexes the hints that damage may have hidden since startup, once no known damage affects any hints.
@@ -135,9 +144,18 @@ impl Hints {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let kept = self.kept_of(key, replica, ctx);
-        let waits = kept.is_some() && replica.store.appended() > replica.store.engine.durable();
-        let reply = Message::Fetched { op, held: Held::Hints(Arc::new(kept.unwrap_or_default())) };
+        let mut targets = self.index.targets_of(key);
+        if let Some(placement) = ctx.placement.filter(|_| self.is_partial) {
+            targets.extend(placement.replicas(slot_of(key)));
+        }
+        let kept = hint_store::load_all(&mut replica.store, key, &targets, ctx.disk);
+        // A node that asks for its own writes would take an unreadable hint for proof that there are none.
+        let Ok(kept) = kept else {
+            ctx.fact(Fact::DamageRefused);
+            return ctx.send(from, Message::Fetched { op, held: Held::Refused });
+        };
+        let waits = !kept.is_empty() && replica.store.appended() > replica.store.engine.durable();
+        let reply = Message::Fetched { op, held: Held::Hints(Arc::new(kept)) };
         if waits {
             replica.reply_when_durable(replica.store.appended(), from, reply);
         } else {
@@ -157,8 +175,9 @@ impl Hints {
         }
     }
 
-    /// Returns a page of keys for which this node keeps hints. The entries also reflect this node's own data.
-    pub fn list(&self, range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> KeyPage {
+    /// Returns a page of keys for which this node keeps hints. The entries also reflect this node's own data, so
+    /// there is no page if that data is unreadable.
+    pub fn list(&self, range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Option<KeyPage> {
         let mut page = KeyPage { entries: Vec::new(), next: None };
         let mut bytes = 0;
         for place in self.index.places(&range.from, &(range.to, Bytes::default())) {
@@ -167,13 +186,17 @@ impl Hints {
                 break;
             }
             let mut siblings = self.kept_of(&place.1, replica, ctx).unwrap_or_default();
+            // An entry for an unreadable hint would look like a delete.
+            if siblings.is_empty() {
+                continue;
+            }
             if ctx.is_replica(&place.1) {
-                siblings.join(&replica.store.load(&place.1, ctx.disk).unwrap_or_default());
+                siblings.join(&replica.store.load(&place.1, ctx.disk).ok()?);
             }
             bytes += place.1.len() + siblings.value_bytes();
             page.entries.push(KeyEntry::new(&place.1, &siblings, ctx.now.wall));
         }
-        page
+        Some(page)
     }
 
     /// Returns the merged data from all readable hints for a key, or `None` if there are none.
@@ -269,6 +292,7 @@ impl Hints {
                 break;
             }
         }
+        self.allowances.retain(|&target, _| self.index.kept_for(target) > 0);
         let clients_suffer = ctx.clients.suffer();
         ctx.out.facts.extend((clients_suffer && self.index.is_moving()).then_some(Fact::HandoffSlowed));
         self.index.adapt(clients_suffer, ctx.config.limits.hints_in_flight);
@@ -301,7 +325,10 @@ impl Hints {
         // Even while a target is down, its hints can be delivered if their keys have moved to other replicas.
         let (kept, skips_max) = (self.index.kept_for(target), ctx.config.limits.hints_skipped);
         let mut skips = kept.min(skips_max);
+        let allowance = self.allowances.get(&target).copied().unwrap_or_default();
+        let mut in_flight = self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
         while skips > 0
+            && allowance.admits(in_flight)
             && let Some((key, version)) = self.index.next_for(target)
         {
             let Some(to) = heirs(target, &key, placement, ctx) else {
@@ -333,7 +360,9 @@ impl Hints {
                     false => ctx.send(node, store),
                 }
             }
-            self.handoffs.insert(op, Handoff { deadline, target, to, key, version });
+            let bytes = key.len() + siblings.value_bytes();
+            in_flight += bytes;
+            self.handoffs.insert(op, Handoff { deadline, target, to, key, version, bytes });
         }
     }
 
@@ -362,12 +391,20 @@ impl Hints {
         if ack.is_some() && !handoff.to.is_empty() {
             return;
         }
-        let Some(Handoff { deadline, target, key, version, .. }) = self.handoffs.remove(&op) else { return };
+        let Some(Handoff { deadline, target, key, version, bytes, .. }) = self.handoffs.remove(&op) else {
+            return;
+        };
         ctx.end_op(op, deadline);
         if ack.is_none() {
             ctx.fact(Fact::HandoffRefused);
             return self.index.failed(target, &key, version);
         }
+        let timeout = ctx.config.consistency.timeout;
+        self.allowances.entry(target).or_default().note(
+            bytes,
+            (ctx.now.mono + timeout).since(deadline),
+            timeout,
+        );
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
         if !is_complete {
@@ -387,6 +424,7 @@ impl Hints {
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         if let Some(Handoff { target, key, version, .. }) = self.handoffs.remove(&op) {
             ctx.fact(Fact::HandoffExpired);
+            self.allowances.remove(&target);
             self.index.failed(target, &key, version);
         }
     }
@@ -727,5 +765,24 @@ mod tests {
         assert!(hints.len() == 1 && !hints.has_delivered(2));
         bench.act(|replica, ctx| hints.forget(target, &key, replica, ctx));
         assert!(hints.has_delivered(2));
+    }
+
+    #[test]
+    fn an_unreadable_hint_is_neither_listed_nor_reported_as_absent() {
+        let mut bench = Bench::new(5);
+        let (mut hints, key) = (hints(&mut bench), bench.key(false));
+        let (target, slot) = (bench.others(&key)[0], slot_of(&key));
+        keep(&mut hints, &mut bench, target, &key);
+        bench.sync();
+        let range =
+            ListRange { from: (slot, Bytes::default()), to: crate::base::id::Slot(slot.0 + 1), max: 9 };
+        let listed = |bench: &mut Bench| {
+            bench.act(|replica, ctx| hints.list(&range, replica, ctx)).map(|page| page.entries.len())
+        };
+        assert_eq!(listed(&mut bench), Some(1));
+        bench.restart_without_table();
+        assert_eq!(listed(&mut bench), Some(0));
+        bench.act(|replica, ctx| hints.on_fetch(PEER, OP, &key, replica, ctx));
+        assert_eq!(bench.sent(), [(PEER, Message::Fetched { op: OP, held: Held::Refused })]);
     }
 }

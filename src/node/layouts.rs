@@ -149,13 +149,16 @@ pub fn look_after(
     let is_whole = at.replica.is_whole(ctx) && !at.repair.verification.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
     let transfer = at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole);
+    // A rebuild that keeps failing has no progress to report between its attempts.
+    let is_rebuilding = shared.identity.loss().is_some()
+        && cluster.placement().is_some_and(|placement| placement.member(shared.identity.node).is_some());
     let standing = Standing {
         whole: if is_whole { cluster.layout() } else { before.whole },
         has_old_data: cluster.has_left()
             && store.exact_forest().is_none_or(|forest| forest.slots().next().is_some()),
         sweep: at.repair.sweep.progress(),
         stored_kib: store.engine.size() >> 10,
-        transfer: transfer.or(store.engine.is_damaged().then(Default::default)),
+        transfer: transfer.or((is_rebuilding || store.engine.is_damaged()).then(Default::default)),
         pace: at.repair.rebuild.pace,
         ..before
     };

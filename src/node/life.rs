@@ -14,7 +14,9 @@ use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::outbox::Halt;
+use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::numbering::OwnLoss;
+
 use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
 use crate::storage::{self, Position};
@@ -125,6 +127,18 @@ pub fn begin_after_loss(
     at.replica.completeness.clear(&mut at.replica.store, env.disk);
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())
+}
+
+/// Takes note of a frame's header. If the header shows that this node is [wrongly alone](Cluster::is_wrongly_alone),
+/// discards the outcome of its sweeps, because its floor would declare every key deleted that only the other members
+/// have. Returns false if the disk is full or hangs, in which case the node must ignore the frame.
+pub fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env) -> bool {
+    cluster.on_header(from, env.out);
+    if !cluster.is_wrongly_alone(from.layout) {
+        return true;
+    }
+    at.repair.sweep = Sweep::new(0, env.now.mono);
+    env.disk.responds() && at.replica.store.discard_floor(env.disk).is_ok()
 }
 
 /// Starts a new write series if the cluster has started a sweep or if the next sweep is due.

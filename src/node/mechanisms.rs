@@ -110,6 +110,8 @@ impl Mechanisms {
             Message::Listed { op, page } => {
                 coordinator.listings.on_listed(op, from, page.map(|page| *page), ctx);
             }
+            Message::Ping(op) => ctx.send(from, Message::Pong(op)),
+            Message::Pong(op) => repair.on_pong(from, op, replica, ctx),
             Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
             Message::Gossip(_)
@@ -125,8 +127,9 @@ impl Mechanisms {
 
     fn on_list(&mut self, from: NodeId, op: OpId, range: &ListRange, ctx: &mut Context) {
         let page = names::read(range, &mut self.replica, ctx);
-        let page =
-            page.map(|page| page.merge(self.hints.list(range, &mut self.replica, ctx), range.max.into()));
+        let page = page.and_then(|page| {
+            Some(page.merge(self.hints.list(range, &mut self.replica, ctx)?, range.max.into()))
+        });
         ctx.send(from, Message::Listed { op, page: page.map(Box::new) });
     }
 
@@ -314,6 +317,12 @@ fn is_outdated(sender: Sender, message: &Message, placement: &Placement) -> bool
 
 /// Records what a message reveals about its sender's health and about this node's load.
 fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
+    // A pong says nothing about its sender's disk, so it does not end a silence.
+    let answered = message.op().filter(|_| message.is_response() || matches!(message, Message::Pong(_)));
+    // A higher number comes from an earlier run of this node.
+    if let Some(op) = answered.filter(|&op| op < ctx.ops.peek()) {
+        ctx.responses.resends.note_answer(sender.node, op, ctx.ops.peek(), ctx.now.mono);
+    }
     if message.is_response() {
         ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);
     } else if let Some(key) = message.for_quorum() {

@@ -25,6 +25,8 @@ use crate::ring::history::History;
 
 /// The operation ID for messages that need no reply.
 pub const NO_REPLY: OpId = OpId(0);
+/// The protocol version that introduced [`Message::Ping`].
+pub const PINGS_SINCE: u8 = 22;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.
@@ -120,6 +122,9 @@ pub enum Message {
         op: OpId,
         asked: ClockReading,
     },
+    /// "Reply at once." The reply shows that the sender's earlier frames are no longer queued.
+    Ping(OpId),
+    Pong(OpId),
 }
 
 /// The data that one node holds for a key.
@@ -150,6 +155,7 @@ impl Message {
         match self {
             Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
             Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
+            Message::Ping(_) | Message::Pong(_) => Some(PINGS_SINCE),
             Message::Exchange(page) => {
                 matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
                     .then_some(FLOORS_SINCE)
@@ -163,6 +169,48 @@ impl Message {
         match self {
             Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => Some(forwarding),
             _ => None,
+        }
+    }
+
+    /// Returns the operation to which a request or a response belongs.
+    pub fn op(&self) -> Option<OpId> {
+        let op = match self {
+            Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => forwarding.op,
+            Message::DeadlineWanted { op, .. }
+            | Message::Forwarded { op, .. }
+            | Message::Store { op, .. }
+            | Message::Stored { op, .. }
+            | Message::Hint { op, .. }
+            | Message::Hinted { op, .. }
+            | Message::Fetch { op, .. }
+            | Message::Fetched { op, .. }
+            | Message::Register { op, .. }
+            | Message::Registered { op, .. }
+            | Message::List { op, .. }
+            | Message::Listed { op, .. }
+            | Message::Ping(op)
+            | Message::Pong(op) => *op,
+            Message::Gossip(_)
+            | Message::Attested(..)
+            | Message::LayoutWanted
+            | Message::Stopping
+            | Message::Notices(_)
+            | Message::Layouts(_)
+            | Message::Decision(_)
+            | Message::Exchange(_) => return None,
+        };
+        Some(op)
+    }
+
+    /// Returns the size of the values that the message asks its recipient to write, in bytes.
+    pub fn value_bytes(&self) -> usize {
+        match self {
+            Message::Store { siblings, .. } | Message::Hint { siblings, .. } => siblings.value_bytes(),
+            Message::Register { ask, .. } => match &**ask {
+                RegisterAsk::Accept(state) => state.value_bytes(),
+                RegisterAsk::Look | RegisterAsk::Promise(_) => 0,
+            },
+            _ => self.forwarding().map_or(0, |forwarding| forwarding.request.command.value_bytes()),
         }
     }
 
@@ -225,6 +273,8 @@ impl Message {
             | Message::Stopping
             | Message::Fetched { held: Held::Digest(_) | Held::Refused, .. }
             | Message::DeadlineWanted { .. }
+            | Message::Ping(_)
+            | Message::Pong(_)
             | Message::Forwarded { .. } => true,
         }
     }

@@ -48,6 +48,7 @@ pub mod pace;
 pub mod repair;
 pub mod replica;
 pub mod request;
+pub mod resends;
 pub mod responses;
 pub mod setting;
 pub mod status;

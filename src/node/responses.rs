@@ -21,6 +21,7 @@ use alloc::collections::BTreeMap;
 use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::Pace;
+use crate::node::resends::Resends;
 
 /// The value size, in bytes, at which the write timeout doubles. The timeout triples at twice this size, and so on,
 /// because large values take longer to send and store. Resending a large value too early would delay all other writes.
@@ -47,6 +48,7 @@ pub enum Absence {
 pub struct Responses {
     pub reads: Pace,
     pub writes: Pace,
+    pub resends: Resends,
     /// When each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
@@ -73,6 +75,7 @@ impl Default for Responses {
         Responses {
             reads: Pace::default(),
             writes: Pace::default(),
+            resends: Resends::default(),
             last: BTreeMap::new(),
             silent: BTreeMap::new(),
             probes: BTreeMap::new(),
@@ -196,6 +199,10 @@ impl Responses {
     /// Records that generation `life` of `node` is about to shut down.
     pub fn stopping(&mut self, node: NodeId, life: Generation, now: Instant, retry: Instant) {
         self.silent.insert(node, Silence { life: Some(life), since: now, retry, is_stopping: true });
+    }
+
+    pub fn is_stopping(&self, node: NodeId, life: Option<Generation>) -> bool {
+        self.silence(node, life).is_some_and(|silence| silence.is_stopping)
     }
 
     /// Returns whether requests bypass generation `life` of `node`.

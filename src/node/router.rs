@@ -121,8 +121,7 @@ impl Node {
             // The frame is dropped, as if this node had not started yet.
         } else if self.cluster.is_outdated(from) {
             self.cluster.on_stale(from.node, &message, env.out);
-        } else {
-            self.cluster.on_header(from, env.out);
+        } else if life::meet(from, &mut self.cluster, &mut self.at, env) {
             self.on_message(from, message, env);
         }
     }

@@ -47,6 +47,8 @@ enum KeeperState {
     Asked,
     Answered,
     Gone,
+    /// The keeper cannot read its hints. Unlike a keeper that is gone, it is not asked again.
+    Refused,
 }
 
 impl ReadTally {
@@ -117,6 +119,10 @@ impl ReadTally {
         self.set_keeper(node, KeeperState::Gone);
     }
 
+    pub fn keeper_refused(&mut self, node: NodeId) {
+        self.set_keeper(node, KeeperState::Refused);
+    }
+
     /// Records that a reachable replica has not responded in time. Stand-ins may count in its place, but the read still
     /// waits for the replica before reporting that the key does not exist.
     pub fn late(&mut self, replica: NodeId) {
@@ -156,9 +162,12 @@ impl ReadTally {
         self.keepers.iter().filter(|keeper| keeper.state == KeeperState::Asked).map(|keeper| keeper.node)
     }
 
-    /// Returns the keepers that have not responded, including those that refused or were unreachable.
+    /// Returns the keepers that have not responded, including those that were unreachable.
     pub fn missing_keepers(&self) -> impl Iterator<Item = NodeId> {
-        self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Answered).map(|keeper| keeper.node)
+        self.keepers
+            .iter()
+            .filter(|keeper| matches!(keeper.state, KeeperState::Asked | KeeperState::Gone))
+            .map(|keeper| keeper.node)
     }
 
     /// Returns whether a replica is silent, meaning that it has not responded to any recent request.
@@ -169,7 +178,10 @@ impl ReadTally {
     /// Returns the replicas that need a stand-in: those that are not expected to respond in time and have no stand-in
     /// yet. The result is empty if the other replicas suffice.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
-        let standing = self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Gone);
+        let standing = self
+            .keepers
+            .iter()
+            .filter(|keeper| matches!(keeper.state, KeeperState::Asked | KeeperState::Answered));
         let taken = standing.fold(0, |mask, keeper| mask | keeper.seat);
         let absent = (self.failed | self.pending() & self.late) & !taken;
         let vacant = if self.replicas_suffice() { 0 } else { absent };

@@ -68,7 +68,7 @@ pub enum Exchange {
     Agreed { layout: u64, series: u32, groups: u128 },
     /// Like `Refetch`, but requests only the slots that the sender is missing. `pass` identifies that set of slots.
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
-    /// One page of the response to `Transfer`.
+    /// One page of the response to `Transfer`. No supported version sends it, but it holds its place in the encoding.
     Transferred { layout: u64, page: TransferPage },
     /// Requests the leaves of more slots. A node sends this request once it has answered a `Leaves` message with its
     /// keys. `last` is the final slot in that `Leaves` message. `is_strained` asks the recipient to back off first.

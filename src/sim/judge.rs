@@ -47,7 +47,7 @@ use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
@@ -430,6 +430,20 @@ impl Judge {
             return;
         }
         let now = world.now();
+        if matches!(answer, RegisterAnswer::Holds { state, .. } if state.is_empty() && state.clock().floor() > 0)
+            && world.hosts()[host]
+                .node
+                .as_ref()
+                .and_then(Core::placement)
+                .is_some_and(|it| it.replicas(Slot(0)).len() == 1)
+        {
+            // A sole replica proposes a delete only to itself, so the ledger never sees the tombstone.
+            let is_unseen =
+                |write: &&Operation| write.is_strong && write.is_write() && write.leaves_key() != Some(true);
+            let deleted: BTreeSet<_> =
+                world.history().iter().filter(is_unseen).map(|write| &write.key).collect();
+            self.vote_ledger.excuse_unless(host, |key, _| !deleted.contains(key));
+        }
         self.vote_ledger.answered(host, question, answer, now);
         // A node running on an old copy of its disk may discover its data loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());

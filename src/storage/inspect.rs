@@ -15,6 +15,9 @@ use crate::storage::table::pages::Pages;
 use crate::storage::table::reader;
 use crate::storage::table::{KeyRange, TableMeta};
 
+/// The finding for a read error, which may be transient.
+pub const UNREADABLE: &str = "the file cannot be read";
+
 /// The start of the finding for a file that is intact but was written by a different version of the program.
 pub const UNSUPPORTED: &str = "this program does not support the file's format";
 
@@ -136,11 +139,17 @@ fn check_tables(levels: &Levels, verify: bool, found: &mut Inspection, disk: &mu
             unknown,
         };
         let all = || Some(KeyRange { first: table.first.clone(), last: table.last.clone() });
-        if disk.len(table.file()) != Ok(table.size()) {
+        let len = disk.len(table.file());
+        if len != Ok(table.size()) {
             // If the end of the manifest is also lost, `examine` has already reported the first missing table. The new
             // finding supersedes that report.
             found.findings.retain(|finding| finding.file != table.file());
-            found.findings.push(report(0, "the file is missing or has the wrong length", all()));
+            let what = if len == Err(DiskError::Io) {
+                UNREADABLE
+            } else {
+                "the file is missing or has the wrong length"
+            };
+            found.findings.push(report(0, what, all()));
             continue;
         }
         if !verify {

@@ -7,6 +7,7 @@ use kvsim::member::gossip::Join;
 use kvsim::node::cluster::decision::{Decision, DecisionStep};
 use kvsim::node::cluster::plan::{Order, Orders};
 use kvsim::node::config::Config;
+use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::wire::Sender;
@@ -19,7 +20,7 @@ use kvsim::ring::layout::{Layout, Member};
 use kvsim::sim::world::disk::SimDisk;
 use serde_json::Value;
 
-use crate::table::{Table, config};
+use crate::table::{Table, config, noise};
 
 const A_WHILE: Duration = Duration::from_secs(12);
 
@@ -318,4 +319,21 @@ fn the_status_names_a_removed_node_that_still_keeps_hints() {
     table.advance(A_WHILE);
     let (_, text) = status(&table);
     assert!(!text.contains("former members"), "{text}");
+}
+
+#[test]
+fn a_node_whose_rebuild_keeps_failing_is_not_counted_as_a_copy() {
+    let mut table = Table::with(3, |config| config.storage.reserve_bytes = 4096);
+    let mut copy = table.disks[&2].clone();
+    table.fill(40, &noise(10_000, 1));
+    table.advance(A_WHILE);
+    copy.set_capacity(Some(copy.used() + 100_000));
+    let config = table.crash(2);
+    table.disks.insert(2, copy);
+    table.boot(config).expect("it starts");
+    table.advance(A_WHILE);
+    assert!(table.count(Fact::RebuildRestarted) > 1);
+    let (reply, text) = status(&table);
+    assert!(reply["slots_short"] == SLOTS && text.contains("missing or damaged on n2"), "{text}");
+    assert_eq!(reply["layout"], 1, "no layout should list the new disk before it is complete");
 }

@@ -296,6 +296,56 @@ fn an_old_copy_of_a_disk_does_not_resurrect_a_deleted_value() {
     assert!(table.count(Fact::SweptReturned) > 0);
 }
 
+/// Returns a cluster that has grown from one node to three. Node 1 is cut off, and runs on a copy of its disk from the
+/// time when it was alone.
+fn with_a_restored_founder() -> Table {
+    let mut table = Table::with(1, |config| config.sweep_every = EVERY);
+    table.advance(Duration::from_secs(40));
+    table.put(1, "deleted", "value");
+    let copy = table.disks[&1].clone();
+    (2..=3).for_each(|node| table.add(node));
+    table.advance(Duration::from_secs(20));
+    delete(&mut table, 2, "deleted");
+    table.advance(Duration::from_secs(30));
+    table.put(2, "newer", "value");
+    let config = table.crash(1);
+    table.disks.insert(1, copy);
+    table.boot(config).expect("it starts");
+    table.partition(&[1]);
+    table
+}
+
+#[test]
+fn the_sweeps_of_a_restored_founder_erase_no_key_on_the_other_members() {
+    let mut table = with_a_restored_founder();
+    for _ in 0..4 {
+        table.put(1, "key", "value");
+        delete(&mut table, 1, "key");
+        table.advance(Duration::from_secs(30));
+    }
+    assert_eq!(storing(&mut table, "key"), [0u64; 0], "node 1 should have swept on its own");
+    table.put(1, "apart", "value");
+    table.heal();
+    table.advance(Duration::from_secs(60));
+    let held = ["newer", "apart", "deleted"].map(|key| storing(&mut table, key).len());
+    assert_eq!(held, [3, 3, 0]);
+}
+
+#[test]
+fn a_restored_founder_decides_on_no_layout_once_it_has_heard_of_a_newer_one() {
+    let mut table = with_a_restored_founder();
+    let decided = table.count(Fact::LayoutDecided);
+    table.heal();
+    for _ in 0..10 {
+        table.now += Duration::from_secs(1);
+        (1..=3).for_each(|node| table.step(node, Input::Wake));
+        table.deliver_except(|message| matches!(message, Message::Layouts(_)));
+    }
+    assert_eq!(table.count(Fact::LayoutDecided), decided);
+    table.advance(Duration::from_secs(30));
+    assert_eq!((table.members(1), storing(&mut table, "newer")), (Some(vec![1, 2, 3]), vec![1, 2, 3]));
+}
+
 #[test]
 fn a_sweep_that_waits_for_a_day_is_overdue_until_it_completes() {
     let mut table = table();

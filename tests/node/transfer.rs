@@ -8,7 +8,6 @@ use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Request};
 use kvsim::repair::exchange::Exchange;
-use kvsim::repair::page_floor::FLOORS_SINCE;
 
 use crate::table::{Table, get};
 
@@ -18,9 +17,7 @@ const NEVER: Duration = Duration::from_secs(1_000_000);
 fn transferred(table: &Table) -> usize {
     let entries = table.delivered.iter().map(|(_, _, message)| match message {
         Message::Exchange(exchange) => match &**exchange {
-            Exchange::Transferred { page, .. } | Exchange::TransferredWithFloor { page, .. } => {
-                page.content.entries.len()
-            }
+            Exchange::TransferredWithFloor { page, .. } => page.content.entries.len(),
             _ => 0,
         },
         _ => 0,
@@ -60,16 +57,16 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
 }
 
 #[test]
-fn only_a_node_of_the_current_version_receives_floors() {
+fn only_a_node_of_the_current_version_receives_pings() {
     for is_old in [false, true] {
         let mut table = Table::with(3, |config| config.exchange_every = NEVER);
-        table.fill(20, "v");
+        table.fill(20, &"v".repeat(9000));
         table.old_builds.extend(is_old.then_some(4));
         table.add(4);
         table.advance(Duration::from_secs(10));
         assert!(transferred(&table) > 0);
         assert_eq!(
-            table.delivered.iter().any(|(.., message)| message.since() == Some(FLOORS_SINCE)),
+            table.delivered.iter().any(|(_, to, message)| *to == 4 && matches!(message, Message::Ping(_))),
             !is_old
         );
     }

@@ -286,10 +286,14 @@ fn the_adversary_finds_a_target_for_every_aim() {
     let text = CALM.replace("duration = \"10s\"", "duration = \"20s\"") + LOAD;
     let text = text + "[adversary]\nevery = \"200ms\"\nfor = { min = \"200ms\", max = \"2s\" }\n";
     let scenario = Arc::new(Scenario::read(&text, "faults").expect("a scenario"));
+    // The adversary's own faults are so brief that they rarely get a node declared down.
+    let cut =
+        text.clone() + "aims = ['believed-dead']\n[[fault]]\npartition = { at = '4s', groups = [['n3']] }";
+    let cut = Arc::new(Scenario::read(&cut, "faults").expect("a scenario"));
     // This aim is not among the defaults.
     let rare = Arc::new(Scenario::read(&(text + "aims = ['rare-path']"), "faults").expect("a scenario"));
     let mut missed = Vec::from(Aim::ALL);
-    for (scenario, seed) in (1..4).map(|seed| (&scenario, seed)).chain([(&rare, 1)]) {
+    for (scenario, seed) in (1..4).map(|seed| (&scenario, seed)).chain([(&cut, 1), (&rare, 1)]) {
         let ended = run::run(scenario.clone(), seed, true, &mut |_| {});
         assert_eq!(ended.verdict, Verdict::Pass, "{seed}: {:?}", ended.reasons);
         let faults = ended.world.faults().iter().zip(ended.world.effects());

@@ -127,7 +127,11 @@ fn is_possible(ops: &[Op]) -> bool {
             let chosen = |one: &usize| choice >> (place * ops.len() + one) & 1 == 1 && *one != number;
             replaced[number] = (0..ops.len()).filter(chosen).collect();
         }
-        ops.iter().enumerate().all(|(number, op)| explains(ops, number, op, &replaced))
+        // A write that has seen another has also seen what that one replaced, so no two writes replace each other.
+        let is_causal =
+            |one: &usize| replaced.iter().all(|seen| !seen.contains(one) || replaced[*one].is_subset(seen));
+        free.iter().all(is_causal)
+            && ops.iter().enumerate().all(|(number, op)| explains(ops, number, op, &replaced))
     })
 }
 

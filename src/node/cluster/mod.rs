@@ -270,7 +270,7 @@ impl Cluster {
 
     pub fn gossip_to(&mut self, node: NodeId, audience: Audience, rng: &mut Stream, out: &mut Outbox) {
         let gossip = Box::new(self.gossip(audience, rng, out));
-        let message = match self.witness.tell(node, &self.view) {
+        let message = match self.witness.tell(node, audience, &self.view) {
             Some(testimony) => Message::Attested(gossip, testimony),
             None => Message::Gossip(gossip),
         };
@@ -345,6 +345,13 @@ impl Cluster {
             (self.layout_heard, self.reporter) = (layout, Some(from));
             out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
+    }
+
+    /// Returns whether this node regards itself as the only member, although another node has the newer layout
+    /// `theirs`. Only this node could have decided on the next layout, so its disk is an old copy.
+    pub fn is_wrongly_alone(&self, theirs: LayoutId) -> bool {
+        theirs.is_newer_than(self.layout())
+            && self.placement().is_some_and(|it| it.history().nodes() == [self.view.own_news().card.node])
     }
 
     /// Returns whether a frame comes from a stale generation of its sender.
@@ -626,7 +633,8 @@ impl Cluster {
 
     /// Proposes the next layout if a change is needed.
     pub fn propose(&mut self, identity: &Identity, config: &Config, is_silent: IsSilent) -> Messages {
-        let Some(placement) = self.placement.as_ref().filter(|_| self.may_vote(identity)) else {
+        let may_propose = self.may_vote(identity) && !self.is_wrongly_alone(self.layout_heard);
+        let Some(placement) = self.placement.as_ref().filter(|_| may_propose) else {
             return Messages::new();
         };
         let (me, is_automatic) = (identity.node, config.join != Join::Manual);

@@ -3,12 +3,13 @@
 //! The store does not provision machines. Every node reports the target number of members so that an autoscaler can act
 //! on it. In addition, nodes that are already running with `join = "spare"` join and leave automatically.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::member::gossip::{Join, Standing};
-use crate::member::load::{ClusterLoad, Trend};
+use crate::member::gossip::{Card, Join, Standing};
+use crate::member::load::{ClusterLoad, Trend, ZoneLoad, wanted_with};
 use crate::member::meter::LoadMeter;
 use crate::member::notices::{Notices, Terms};
 use crate::member::view::ClusterView;
@@ -31,6 +32,9 @@ pub struct Scaling {
     last_round: Instant,
     /// The ID of the layout evaluated in the last round, and the target number of members for its successor.
     wanted: (LayoutId, usize),
+    /// The number of members that each zone needs, as of the last round. Empty unless each of several zones holds a
+    /// copy of every key.
+    zones: BTreeMap<Zone, usize>,
     /// The number of consecutive rounds in which this node has had a resize to propose.
     waited: usize,
     /// Whether an operator's order has arrived or taken effect since the last round. The policy then pauses, so that it
@@ -74,8 +78,30 @@ impl Scaling {
         }
         let load = self.load(me, placement, view);
         env.out.facts.extend(self.reverses(load.members).then_some(Fact::ResizeReversed));
+        let sizes = (load.members, wanted_with(load, &self.weigh_zones(load, placement, view)));
         self.wanted =
-            (placement.id(), self.trend.follow(load, config.grow_after, config.shrink_after, env.now.mono));
+            (placement.id(), self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono));
+    }
+
+    /// Updates `zones`, and returns the load on each of them.
+    fn weigh_zones(
+        &mut self,
+        cluster: ClusterLoad,
+        placement: &Placement,
+        view: &ClusterView,
+    ) -> Vec<ZoneLoad> {
+        self.zones.clear();
+        let zones = zones_of(placement);
+        if !(2..=placement.layout().n.into()).contains(&zones.len()) {
+            return Vec::new();
+        }
+        let spares = idle_spares(placement, view);
+        let weigh = |zone: &Zone| {
+            let load = self.add_up(ClusterLoad { least: 1, ..cluster }, Some(zone), placement, view);
+            self.zones.insert(zone.clone(), load.wanted());
+            ZoneLoad { load, has_spares: spares.iter().any(|card| card.site.zone == *zone) }
+        };
+        zones.into_iter().map(weigh).collect()
     }
 
     /// Records the number of members. Returns whether the cluster has grown after shrinking, or the other way round.
@@ -133,53 +159,89 @@ impl Scaling {
         if wanted == members.len() || must_wait {
             return Orders::default();
         }
-        let is_spare = |node| view.standing(node).join == Join::Spare;
+        let size = |zone: &Zone| members.iter().filter(|member| member.site.zone == *zone).count();
         if wanted < members.len() {
-            let in_zone =
-                |member: &Member| members.iter().filter(|other| other.site.zone == member.site.zone).count();
             // Members that share a host count as one replica, so having N members does not guarantee N replicas.
             let has_room = placement.layout().hosts() > placement.layout().n.into();
-            let spares = members.iter().filter(|member| has_room && is_spare(member.node));
-            let leaver =
-                spares.map(|member| (in_zone(member), member.node)).filter(|&(peers, _)| peers > 1).max();
-            return leaver.map(|(_, node)| Orders::of(node, Order::Leave)).unwrap_or_default();
+            let is_surplus = |Member { node, site, .. }: &&Member| {
+                view.standing(*node).join == Join::Spare
+                    && size(&site.zone) > *self.zones.get(&site.zone).unwrap_or(&1)
+            };
+            let leaver = members.iter().filter(is_surplus).max_by_key(|it| (size(&it.site.zone), it.node));
+            return leaver
+                .filter(|_| has_room)
+                .map(|it| Orders::of(it.node, Order::Leave))
+                .unwrap_or_default();
         }
-        let idle = view.members().into_iter().map(|(card, _)| card.node).filter(|&node| {
-            is_spare(node)
-                && view.usable(node)
-                && placement.member(node).is_none()
-                && !view.standing(node).has_old_data
-                // A spare that cannot store the layout must not keep the others waiting.
-                && view.standing(node).whole == placement.id()
+        let mut sizes: BTreeMap<&Zone, usize> = BTreeMap::new();
+        // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
+        let lacks_replicas = members.len() < placement.layout().n.into();
+        let useful = idle_spares(placement, view).into_iter().filter(|&card| {
+            let members = sizes.entry(&card.site.zone).or_insert_with(|| size(&card.site.zone));
+            *members += 1;
+            lacks_replicas || self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted)
         });
-        let nodes = idle.take(wanted - members.len()).map(|node| (node, Order::Join)).collect();
-        Orders { nodes, ..Orders::default() }
+        let joiners = useful.take(wanted - members.len());
+        Orders { nodes: joiners.map(|card| (card.node, Order::Join)).collect(), ..Orders::default() }
     }
 
     /// Returns the cluster's load as seen by node `me`.
     pub fn load(&self, me: NodeId, placement: &Placement, view: &ClusterView) -> ClusterLoad {
         let layout = placement.layout();
-        let mut total = ClusterLoad {
-            members: layout.members().len(),
-            is_disturbed: placement.history().is_changing(),
+        let is_troubled = |node| view.standing(node).transfer.is_some() || node != me && !view.usable(node);
+        let state = ClusterLoad {
+            least: zones_of(placement).len().max(layout.n.into()),
+            is_disturbed: placement.history().is_changing() || layout.nodes().any(is_troubled),
             // A former member that is down never reports that its hints are gone.
             has_hints: view.keepers().all().any(|node| !view.is_down(node) || layout.member(node).is_some()),
             is_paused: self.pause_left > Duration::ZERO,
             ..ClusterLoad::default()
         };
-        let mut zones = BTreeSet::new();
-        for Member { node, site, .. } in layout.members() {
-            let Standing { load, transfer, .. } = view.standing(*node);
-            total.busy += usize::from(load.busy);
-            total.fill += usize::from(load.fill);
-            if self.hot_slots().any(|slot| placement.owns(*node, slot)) {
-                total.hot += load.excess();
-            }
-            total.is_disturbed |= transfer.is_some() || *node != me && !view.usable(*node);
-            zones.insert(&site.zone);
-        }
-        ClusterLoad { least: zones.len().max(layout.n.into()), ..total }
+        self.add_up(state, None, placement, view)
     }
+
+    /// Returns `state` with the totals of the members in `zone`, or of all members.
+    fn add_up(
+        &self,
+        state: ClusterLoad,
+        zone: Option<&Zone>,
+        placement: &Placement,
+        view: &ClusterView,
+    ) -> ClusterLoad {
+        let (mut total, mut reports) = (ClusterLoad { members: 0, busy: 0, fill: 0, hot: 0, ..state }, 0);
+        for member in
+            placement.layout().members().iter().filter(|it| zone.is_none_or(|zone| it.site.zone == *zone))
+        {
+            let standing = view.standing(member.node);
+            reports += usize::from(standing != Standing::default());
+            total.members += 1;
+            total.busy += usize::from(standing.load.busy);
+            total.fill += usize::from(standing.load.fill);
+            if self.hot_slots().any(|slot| placement.owns(member.node, slot)) {
+                total.hot += standing.load.excess();
+            }
+        }
+        // A member that has been down since this node started is probably as full as the others.
+        ClusterLoad { fill: total.fill * total.members / reports.max(1), ..total }
+    }
+}
+
+fn zones_of(placement: &Placement) -> BTreeSet<&Zone> {
+    placement.layout().members().iter().map(|member| &member.site.zone).collect()
+}
+
+/// Returns the spares that are ready to join, sorted by ID.
+fn idle_spares<'a>(placement: &Placement, view: &'a ClusterView) -> Vec<&'a Card> {
+    let is_idle = |&&Card { node, .. }: &&Card| {
+        let standing = view.standing(node);
+        standing.join == Join::Spare
+            && view.usable(node)
+            && placement.member(node).is_none()
+            && !standing.has_old_data
+            // A spare that cannot store the layout must not keep the others waiting.
+            && standing.whole == placement.id()
+    };
+    view.members().into_iter().map(|(card, _)| card).filter(is_idle).collect()
 }
 
 fn terms(config: &Config, now: WallTime) -> Terms {
@@ -194,14 +256,13 @@ fn terms(config: &Config, now: WallTime) -> Terms {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::Zone;
+
     use crate::member::gossip::{Gossip, News};
     use crate::node::testing::{Bench, card};
     use crate::ring::layout::Layout;
-    use alloc::vec::Vec;
 
     /// Returns the orders that shrink a cluster with three zones: nodes 1 to 3, nodes 4 and 5, and node 6.
-    fn shrink(spares: &[u64]) -> Orders {
+    fn shrink(spares: &[u64], needed_in_a: usize) -> Orders {
         let member = |(node, zone): (u64, &str)| Member::new(NodeId(node), Zone(zone.into()), 1, node);
         let members = (1..).zip(["a", "a", "a", "b", "b", "c"]).map(member).collect();
         let placement = Placement::of(&Layout::new(1, 3, members).expect("a valid layout"));
@@ -213,13 +274,29 @@ mod tests {
             let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
             bench.view.merge(NodeId(node), &gossip, bench.now.mono);
         }
-        Scaling { wanted: (layout, 5), ..Scaling::default() }.orders(&placement, &bench.view)
+        let zones = [(Zone("a".into()), needed_in_a)].into();
+        Scaling { wanted: (layout, 5), zones, ..Scaling::default() }.orders(&placement, &bench.view)
     }
 
     #[test]
     fn shrinking_removes_a_spare_from_the_largest_zone_and_never_empties_a_zone() {
-        assert_eq!(shrink(&[2, 5, 6]), Orders::of(NodeId(2), Order::Leave));
-        assert_eq!(shrink(&[5, 6]), Orders::of(NodeId(5), Order::Leave));
-        assert_eq!(shrink(&[6]), Orders::default());
+        assert_eq!(shrink(&[2, 5, 6], 2), Orders::of(NodeId(2), Order::Leave));
+        assert_eq!(shrink(&[5, 6], 2), Orders::of(NodeId(5), Order::Leave));
+        assert_eq!(shrink(&[6], 2), Orders::default());
+    }
+
+    #[test]
+    fn a_zone_keeps_the_spares_that_its_own_load_requires() {
+        assert_eq!(shrink(&[2, 5, 6], 3), Orders::of(NodeId(5), Order::Leave));
+    }
+
+    #[test]
+    fn a_member_that_has_never_reported_does_not_count_as_empty() {
+        let mut bench = Bench::new(3);
+        bench.view.publish(Standing {
+            load: crate::member::load::Load { busy: 0, fill: 95 },
+            ..Standing::default()
+        });
+        assert_eq!(Scaling::default().load(NodeId(1), &bench.placement, &bench.view).fill, 3 * 95);
     }
 }

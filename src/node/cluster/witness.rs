@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{Generation, NodeId};
 use crate::disk::Disk;
-use crate::member::view::ClusterView;
+use crate::member::view::{Audience, ClusterView};
 use crate::node::cluster::testimony::{Mark, SINCE, Testimony};
 use crate::node::identity::Identity;
 use crate::node::replica::keyspace;
@@ -152,9 +152,11 @@ impl Witness {
     }
 
     /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to report.
-    pub fn tell(&mut self, node: NodeId, view: &ClusterView) -> Option<Testimony> {
+    pub fn tell(&mut self, node: NodeId, audience: Audience, view: &ClusterView) -> Option<Testimony> {
         let reached = self.reached.filter(|_| view.watches(node));
-        let (earlier, has_checked) = (self.unchecked(node, view), self.checked.remove(&node));
+        // Only a reply is sure to reach `node`. A successor at its address would mistake the mark for its own.
+        let earlier = self.unchecked(node, view).filter(|_| matches!(audience, Audience::Asker(..)));
+        let has_checked = self.checked.remove(&node);
         let testimony = Testimony { reached, earlier, has_checked };
         (testimony != Testimony::default() && view.version(node) >= Some(SINCE)).then_some(testimony)
     }

@@ -124,8 +124,8 @@ impl Forward {
         self.own_life == ctx.identity.generation && ctx.now.mono < self.deadline
     }
 
-    /// Sends the write. `asked` is the reading of the recipient's clock if the recipient has asked for a deadline.
-    fn send(&self, op: OpId, asked: Option<ClockReading>, ctx: &mut Context) {
+    /// Returns the message with the write. `asked` is the recipient's clock reading if it has asked for a deadline.
+    fn message(&self, op: OpId, asked: Option<ClockReading>, ctx: &Context) -> Message {
         let (zone, request) = (self.zone.clone(), self.request.clone());
         let forwarding = Box::new(Forwarding { op, life: self.life, hops: self.hops, zone, request });
         let remaining = self.deadline.since(ctx.now.mono);
@@ -133,7 +133,7 @@ impl Forward {
             || Deadline::after(remaining, ctx.now),
             |asked| Deadline::confirmed(asked, remaining),
         );
-        ctx.send(self.to, Message::ForwardUntil(forwarding, deadline));
+        Message::ForwardUntil(forwarding, deadline)
     }
 }
 
@@ -187,7 +187,7 @@ impl Forwards {
             needed,
         };
         ctx.fact(Fact::RequestForwarded);
-        forward.send(op, None, ctx);
+        ctx.send(forward.to, forward.message(op, None, ctx));
         self.open.insert(op, forward);
         Ok(())
     }
@@ -200,9 +200,9 @@ impl Forwards {
         let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
         if forward.may_resend(ctx) && !is_queued {
             ctx.fact(Fact::ForwardedAgain);
-            forward.send(op, None, ctx);
+            ctx.resend(forward.to, forward.message(op, None, ctx));
         }
-        forward.late = ctx.wait(op, ctx.now.mono.since(forward.started));
+        forward.late = ctx.wait_again(op, ctx.now.mono.since(forward.started));
     }
 
     /// Answers a replica that has asked whether this node is still waiting for a write.
@@ -211,7 +211,7 @@ impl Forwards {
             self.open.get(&op).filter(|forward| forward.to == node && forward.may_resend(ctx))
         {
             ctx.fact(Fact::ForwardConfirmed);
-            forward.send(op, Some(asked), ctx);
+            ctx.send(forward.to, forward.message(op, Some(asked), ctx));
         }
     }
 

@@ -6,13 +6,13 @@ use crate::base::id::{Slot, Zone};
 use crate::base::limits::PerReplica;
 use crate::node::consistency::{Consistency, Durability};
 use crate::node::context::Context;
-use crate::node::coordinate::seats::stand_ins;
 use crate::node::request::Rejection;
 use crate::quorum::need::{Demand, Demands, Knob, Need, Replicas, shortfall};
 use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
+use crate::ring::preference::stand_ins;
 
 /// A request's slot, together with the information needed to determine which replicas count towards its quorum.
 #[derive(Clone, Copy)]
@@ -105,7 +105,7 @@ fn refuse_hopeless(
     }
     let absent = replicas.nodes().iter().copied().filter(|&node| !ctx.usable(node));
     let absent = if sloppy { absent.collect() } else { PerReplica::new() };
-    let stand_ins = stand_ins(route.placement, route.slot, absent, ctx).pairs;
+    let stand_ins = stand_ins(route.placement, route.slot, |node| ctx.may_respond(node), &absent);
     let seats = replicas.mask(|node| stand_ins.iter().any(|(_, replica)| *replica == node));
     let have = |knob| if matches!(knob, Knob::R | Knob::W) { usable | seats } else { usable };
     match shortfall(demands, have) {

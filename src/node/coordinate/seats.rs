@@ -46,6 +46,25 @@ pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, 
     StandIns { pairs, alone }
 }
 
+/// Returns the `absent` replicas in the order in which they get stand-ins. A replica and its stand-in count only once,
+/// so the last stand-in must not go to a replica that may yet respond.
+pub fn dead_first(absent: impl Iterator<Item = NodeId>, ctx: &Context) -> PerReplica<NodeId> {
+    let mut absent: PerReplica<NodeId> = absent.collect();
+    absent.sort_by_key(|&node| ctx.may_respond(node));
+    absent
+}
+
+/// Chooses a stand-in for a request that lacks a quorum. A node that has just fallen silent is better than none.
+pub fn further_stand_in(
+    placement: &Placement,
+    slot: Slot,
+    seated: impl Iterator<Item = NodeId> + Clone,
+    ctx: &Context,
+) -> Option<NodeId> {
+    preference::next_stand_in(placement, slot, |node| ctx.responds(node), seated.clone())
+        .or_else(|| preference::next_stand_in(placement, slot, |node| ctx.may_respond(node), seated))
+}
+
 /// Returns the nodes that keep hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same order, so
 /// the nodes listed first are the most likely to keep hints for keys in this slot.
 pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {

@@ -45,16 +45,19 @@ pub fn screen(
         ctx.send(from, refusal);
         return None;
     }
-    if let Message::Store { key, siblings, .. } = &mut message
-        && let Some(own) = swept(key, siblings, store, ctx)
-    {
-        ctx.fact(Fact::SweptDropped);
-        *siblings = Arc::new(own);
-    }
+    let is_store = matches!(message, Message::Store { .. });
     if let Message::Store { key, siblings, .. } | Message::Hint { key, siblings, .. } = &mut message {
-        if siblings.has_write_before(from, sweep.compared)
-            && let Ok(held) = store.load(key, ctx.disk)
-        {
+        // The error may pass before the merge reads the key again, so the write must not go on unscreened.
+        let Ok(held) = store.load(key, ctx.disk) else {
+            ctx.fact(Fact::DamageRefused);
+            ctx.send(from, refusal(&message)?.1);
+            return None;
+        };
+        if is_store && let Some(own) = swept(siblings, &held, store.floor_of(key)) {
+            ctx.fact(Fact::SweptDropped);
+            *siblings = Arc::new(own);
+        }
+        if siblings.has_write_before(from, sweep.compared) {
             Arc::make_mut(siblings).drop_retried(&held);
         }
         // A write that arrives before the comparison still reaches every replica, and needs its record.
@@ -65,9 +68,9 @@ pub fn screen(
 
 /// Returns this replica's copy of a key, including its floor, if `news` lies entirely below that floor. The replica
 /// then has every such write that counts.
-fn swept(key: &[u8], news: &Siblings, store: &mut Store, ctx: &mut Context) -> Option<Siblings> {
-    let mut held = store.load(key, ctx.disk).ok().filter(|held| !held.is_empty() && !held.knows(news))?;
-    held.raise_floor(store.floor_of(key));
+fn swept(news: &Siblings, held: &Siblings, floor: u32) -> Option<Siblings> {
+    let mut held = (!held.is_empty() && !held.knows(news)).then(|| held.clone())?;
+    held.raise_floor(floor);
     (!news.is_empty() && news.ballot().is_none() && news.clock().is_before(held.clock().floor()))
         .then_some(held)
 }

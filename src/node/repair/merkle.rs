@@ -2,15 +2,13 @@
 //! receives the versions it is missing ([`crate::repair::exchange`]).
 
 use alloc::collections::BTreeSet;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
-use crate::base::limits::BATCH_BYTES;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::message::{Message, NO_REPLY};
+use crate::node::message::Message;
+use crate::node::repair::deliveries::Deliveries;
 use crate::node::repair::large_slots::LargeSlots;
 use crate::node::replica::{Replica, pages};
 use crate::repair::compare::{self, Difference};
@@ -30,11 +28,16 @@ pub struct MerkleRepair {
     /// service.
     tail_compared: Option<BTreeSet<NodeId>>,
     large: LargeSlots,
+    pub deliveries: Deliveries,
 }
 
 impl MerkleRepair {
     pub fn new(is_tail_uncertain: bool) -> MerkleRepair {
-        MerkleRepair { tail_compared: is_tail_uncertain.then(BTreeSet::new), large: LargeSlots::default() }
+        MerkleRepair {
+            tail_compared: is_tail_uncertain.then(BTreeSet::new),
+            large: LargeSlots::default(),
+            deliveries: Deliveries::default(),
+        }
     }
 
     /// Starts a comparison with a randomly chosen replica.
@@ -65,7 +68,7 @@ impl MerkleRepair {
     pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
         if let Some(mine) = self.read(core::slice::from_ref(&page.span), replica, ctx).pop() {
             let Difference { send: wanted, messages } = compare::compare(page, mine);
-            deliver(with, &wanted, replica, ctx);
+            self.deliveries.add(with, wanted, replica, ctx);
             messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
         }
     }
@@ -119,30 +122,10 @@ fn open(peer: NodeId, placement: &Placement, replica: &Replica, ctx: &mut Contex
     }
 }
 
-/// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops after sending [`BATCH_BYTES`],
-/// leaving the remaining keys for the next round. Also skips the keys that the replica
-/// [withholds](Replica::withholds).
-pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Context) {
-    let mut bytes = 0;
-    for key in keys {
-        if bytes >= BATCH_BYTES {
-            return;
-        }
-        if let Ok(siblings) = replica.store.load(key, ctx.disk)
-            && !siblings.is_empty()
-            && !replica.withholds(key, &siblings)
-        {
-            bytes += siblings.value_bytes();
-            let siblings = Arc::new(siblings);
-            ctx.send(to, Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false });
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::{Bench, written};
+    use crate::node::testing::Bench;
 
     fn compared(bench: &mut Bench, repair: &mut MerkleRepair) -> Vec<NodeId> {
         bench.act(|replica, ctx| repair.round(replica, ctx));
@@ -159,19 +142,5 @@ mod tests {
         assert_eq!(met, [2, 3, 4].map(NodeId));
         assert_eq!(bench.out.facts, [Fact::TailExchanged]);
         assert_eq!(compared(&mut bench, &mut repair).len(), 1);
-    }
-
-    /// Without the limit, a leaf with a thousand large values would be loaded into memory all at once.
-    #[test]
-    fn values_beyond_the_delivery_limit_are_deferred_to_the_next_round() {
-        let mut bench = Bench::new(3);
-        let (size, key) = (3 << 20, bench.key(true));
-        let siblings = written(&"v".repeat(size));
-        bench
-            .act(|replica, ctx| replica.store.save(&key, Default::default(), &siblings, ctx.disk))
-            .expect("there is space");
-        let keys = alloc::vec![key; 10];
-        bench.act(|replica, ctx| deliver(NodeId(2), &keys, replica, ctx));
-        assert_eq!(bench.sent().len(), BATCH_BYTES.div_ceil(size));
     }
 }

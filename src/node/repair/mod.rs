@@ -21,12 +21,14 @@
 pub mod agreement;
 pub mod catch_up;
 pub mod damage_age;
+pub mod deliveries;
 pub mod large_slots;
 pub mod left_out;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
 pub mod reindex;
+pub mod sent_pages;
 pub mod surplus;
 pub mod swept;
 pub mod table;
@@ -39,7 +41,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{OpId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -50,6 +52,7 @@ use crate::node::repair::catch_up::CatchUp;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
+use crate::node::repair::sent_pages::SentPages;
 use crate::node::repair::surplus::SurplusRemoval;
 use crate::node::repair::table::TableRepair;
 use crate::node::repair::tombstones::Sweep;
@@ -57,7 +60,6 @@ use crate::node::repair::verification::Verification;
 use crate::node::replica::{Replica, pages, promises};
 use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
-use crate::repair::page_floor::FLOORS_SINCE;
 use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
 use crate::ring::slots::SlotSet;
@@ -66,8 +68,9 @@ use crate::storage::{Position, Suspect};
 /// A node's repair mechanisms.
 #[derive(Clone, Debug, Hash)]
 pub struct Repair {
-    merkle: MerkleRepair,
+    pub(in crate::node) merkle: MerkleRepair,
     catch_up: CatchUp,
+    sent_pages: SentPages,
     /// The end of the log as of the previous round.
     logged: Position,
     /// Whether a sync has taken a whole round, a sign that the disk is slow or that inputs are piling up. While this
@@ -90,6 +93,7 @@ impl Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
             catch_up: CatchUp::default(),
+            sent_pages: SentPages::default(),
             logged: Position::default(),
             is_lagging: false,
             agreement: Agreement::default(),
@@ -116,11 +120,19 @@ impl Repair {
         // A node with a full disk cannot sync but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
+        self.merkle.deliveries.round(ctx);
+        self.sent_pages.round(ctx);
         self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
         if self.compares_trees(replica, ctx) && !self.is_lagging {
             self.merkle.round(replica, ctx);
         }
+    }
+
+    /// Handles a peer's confirmation that the frames before the ping `op` have left the link.
+    pub fn on_pong(&mut self, from: NodeId, op: OpId, replica: &mut Replica, ctx: &mut Context) {
+        self.sent_pages.on_pong(from, op, ctx);
+        self.merkle.deliveries.on_pong(from, op, replica, ctx);
     }
 
     /// Sends any delayed requests that are now due.
@@ -149,7 +161,8 @@ impl Repair {
         let (from, me, layout) = (sender.node, ctx.me(), placement.id().number());
         let shared = placement.shared(from, me);
         let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.last_slot());
-        if exchange.needs_trees() && !self.compares_trees(replica, ctx) || is_opening && self.is_lagging {
+        let compares = self.compares_trees(replica, ctx) && !self.merkle.deliveries.is_behind(from);
+        if exchange.needs_trees() && !compares || is_opening && self.is_lagging {
             return;
         }
         // Only a list of slots is answered with a batch.
@@ -174,15 +187,15 @@ impl Repair {
             match action {
                 Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
                 Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
-                Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
+                Action::Send { keys, .. } => self.merkle.deliveries.add(from, keys, replica, ctx),
                 Action::Gather(part) => {
-                    if let Some(page) = self.refetched(sender, part, &shared, replica, ctx) {
-                        replica.send_page(from, page, ctx);
+                    if let Some(page) = self.refetched(from, part, &shared, replica, ctx) {
+                        self.sent_pages.send(from, page, replica, ctx);
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
-                    if let Some(page) = self.supply((sender, pass), part, wanted, &shared, replica, ctx) {
-                        replica.send_page(from, page, ctx);
+                    if let Some(page) = self.supply((from, pass), part, wanted, &shared, replica, ctx) {
+                        self.sent_pages.send(from, page, replica, ctx);
                     }
                 }
                 Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
@@ -209,15 +222,16 @@ impl Repair {
     /// Returns the next page for another replica's table repair.
     fn refetched(
         &mut self,
-        to: Sender,
+        to: NodeId,
         part: Part,
         shared: &dyn Fn(Slot) -> bool,
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<Exchange> {
-        let content = self.gather(part, ctx.config.limits.refetch_bytes, shared, replica, ctx)?;
+        let bytes = self.sent_pages.room(to, &part, ctx)?.min(ctx.config.limits.refetch_bytes);
+        let content = self.gather(part, bytes, shared, replica, ctx)?;
         let layout = ctx.placement?.id().number();
-        if to.version < FLOORS_SINCE || replica.store.floor.series() == 0 {
+        if replica.store.floor.series() == 0 {
             return Some(Exchange::Content { layout, content });
         }
         let mut slots = SlotSet::default();
@@ -229,13 +243,14 @@ impl Repair {
     /// Returns the next page of a transfer.
     fn supply(
         &mut self,
-        (Sender { node: to, version, .. }, pass): (Sender, OpId),
+        (to, pass): (NodeId, OpId),
         part: Part,
         wanted: Wanted,
         shared: &dyn Fn(Slot) -> bool,
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<Exchange> {
+        let bytes = self.sent_pages.room(to, &part, ctx)?.min(throttle::page_bytes(to, ctx));
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
         let forest = replica.store.current_forest().cloned();
@@ -243,7 +258,7 @@ impl Repair {
         // A search for the keys of an empty slot would read the data around it.
         let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
         let is_sent = |slot| lacking.contains(slot) && may_have_keys(slot) && shared(slot);
-        let content = self.gather(described, throttle::page_bytes(to, ctx), &is_sent, replica, ctx)?;
+        let content = self.gather(described, bytes, &is_sent, replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
         // This node has retired a layout that the recipient still has, and an empty slot would pass for a complete one.
         // Once the recipient has retired the layout too, it asks the remaining replicas again.
@@ -259,10 +274,7 @@ impl Repair {
         floor.has_read_errors = content.may_pass && replica.store.engine.may_pass(ctx.disk);
         let page = TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() };
         let layout = ctx.placement?.id().number();
-        Some(match version >= FLOORS_SINCE {
-            true => Exchange::TransferredWithFloor { layout, page, floor },
-            false => Exchange::Transferred { layout, page },
-        })
+        Some(Exchange::TransferredWithFloor { layout, page, floor })
     }
 
     /// Returns a page of about `bytes` bytes from a range. The page contains the local data for the `shared` slots and
@@ -318,7 +330,7 @@ fn missing(covered: &Part, replica: &Replica, ctx: &Context) -> Vec<Part> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::{Generation, NodeId};
+    use crate::base::id::Generation;
     use crate::base::time::WallTime;
     use crate::causal::siblings::Siblings;
     use crate::disk::{Disk, FileKind, FileName};

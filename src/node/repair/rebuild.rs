@@ -216,7 +216,7 @@ impl Rebuild {
             && promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
             && (!job.is_total || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| {
-                let screened = job.floors.screen(key, siblings, replica, ctx);
+                let Ok(screened) = job.floors.screen(key, siblings, replica, ctx) else { return false };
                 store(key, screened.as_ref().unwrap_or(siblings), ingests, replica, ctx)
             });
         if !is_stored {

@@ -129,19 +129,19 @@ impl SourceFloors {
         news: &Siblings,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) -> Option<Siblings> {
+    ) -> Result<Option<Siblings>, StoreError> {
         let has_passed = |source: &&SourceFloor| {
             source.slots.contains(slot_of(key)) && (slot_of(key), key) < (source.reached.0, &source.reached.1)
         };
-        let series = self.0.values().filter(has_passed).map(|source| source.series).max()?;
+        let Some(series) = self.0.values().filter(has_passed).map(|source| source.series).max() else {
+            return Ok(None);
+        };
         // If that source had sent the key, this node would have it.
-        if !news.has_data_before(series)
-            || !replica.store.look_at(key, ctx.disk, |held| held.is_empty()).ok()?
-        {
-            return None;
+        if !news.has_data_before(series) || !replica.store.look_at(key, ctx.disk, |held| held.is_empty())? {
+            return Ok(None);
         }
         ctx.fact(Fact::SweptDropped);
-        Some(above(series, news))
+        Ok(Some(above(series, news)))
     }
 }
 
@@ -246,7 +246,7 @@ mod tests {
             let screened = Bench::new(3).act(|replica, ctx| {
                 KEYS.map(|key| floors.screen(&key.into(), &written("value"), replica, ctx))
             });
-            assert_eq!(screened, [claims[0].then(|| Siblings::missing(2)), None, None]);
+            assert_eq!(screened, [claims[0].then(|| Siblings::missing(2)), None, None].map(Ok));
             floors.note(SOURCE, &tail, &second);
             assert_eq!(floors.proven(SOURCE, &tail, 2).any(|proven| proven == slot), claims == [true, true]);
             assert_eq!(floors.proven(SOURCE, &tail, 3).next(), None);

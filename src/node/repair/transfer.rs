@@ -53,7 +53,7 @@ const DELAYS_PER_PAGE: u64 = 32;
 /// A transfer starts to ingest once it has received this fraction of a batch.
 const INGESTS_FROM: u64 = 16;
 /// The approximate size of a key's clock, dots and timestamps, in bytes.
-const ENTRY_OVERHEAD: usize = 64;
+pub const ENTRY_OVERHEAD: usize = 64;
 /// The longest wait for a page that is known to be slow, as a multiple of `suspect_after`.
 const PATIENCE_MAX: u64 = 8;
 /// How long the estimate of the remaining time stays valid if no page arrives.
@@ -100,8 +100,8 @@ struct TransferSource {
 }
 
 impl TransferSource {
-    /// Sets the time of the next retry. The source answers every retry with a whole page, so needless retries make the
-    /// following pages slower still.
+    /// Sets the time of the next retry. A source that cannot ping this node answers every retry with a whole page, so
+    /// needless retries make the following pages slower still.
     fn await_page(&mut self, ctx: &Context) {
         let Some(awaited) = self.awaited else { return };
         let longest = ctx.config.suspect_after;

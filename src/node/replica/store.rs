@@ -263,6 +263,13 @@ impl Store {
         }
     }
 
+    /// Discards the floor and syncs the log.
+    pub fn discard_floor(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        Floor::default().record(&mut self.engine, disk)?;
+        self.floor = Floor::default();
+        Ok(self.engine.sync_now(disk)?)
+    }
+
     /// Returns the floor's series, regardless of which slots the floor applies to.
     pub fn floor_series(&self) -> u32 {
         self.floor.series()

@@ -105,6 +105,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "slots_short": status.slots_short,
         "hints": status.hints,
         "rebuilding": status.rebuilding,
+        "damaged_tables": status.damaged_tables,
         "pending": look.has_orders(),
         "abortable": look.abort().is_some_and(|abort| orders::outcome(&abort, look, status).is_ok()),
         "layouts_full": look.has_no_room(),

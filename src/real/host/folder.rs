@@ -30,9 +30,18 @@ pub fn of_member(data: &Path, index: usize) -> PathBuf {
 }
 
 /// Returns the data directory, followed by the subdirectories of any additional members.
-pub fn of_members(data: &Path) -> Vec<PathBuf> {
-    let others = (1..).map(|index| of_member(data, index)).take_while(|path| path.is_dir());
-    [data.to_path_buf()].into_iter().chain(others).collect()
+pub fn of_members(data: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::from([data.to_path_buf()]);
+    loop {
+        let path = of_member(data, found.len());
+        match path.metadata() {
+            Ok(entry) if entry.is_dir() => found.push(path),
+            Err(error) if !is_absent(&error) => {
+                return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
+            }
+            _ => return Ok(found),
+        }
+    }
 }
 
 /// The reason a directory cannot be used as a data directory. The directory is left unchanged.
@@ -103,9 +112,25 @@ pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
 }
 
 /// Returns whether a running node has `path` open.
-pub fn is_in_use(path: &Path) -> bool {
-    let lock = File::open(path.join(LOCK));
-    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+pub fn is_in_use(path: &Path) -> io::Result<bool> {
+    match File::open(path.join(LOCK)).map(|lock| lock.try_lock_shared()) {
+        Ok(Ok(())) => Ok(false),
+        Ok(Err(fs::TryLockError::WouldBlock)) => Ok(true),
+        Err(error) if is_absent(&error) => Ok(false),
+        Err(error) | Ok(Err(fs::TryLockError::Error(error))) => {
+            let advice =
+                "check the health of the disk, and run the command as a user who may read the directory";
+            Err(io::Error::new(
+                error.kind(),
+                format!("cannot tell whether a node is running ({error}): {advice}"),
+            ))
+        }
+    }
+}
+
+/// Returns whether an error shows that a path does not exist.
+pub fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// Creates the directory and any missing parents, and makes their directory entries durable. The node itself syncs only
@@ -139,9 +164,9 @@ mod tests {
         let path = scratch("one-owner").join("deep/down");
         let first = open(&path).expect("the directory is new");
         assert!(matches!(open(&path), Err(FolderError::Busy { .. })));
-        assert!(is_in_use(&path));
+        assert!(is_in_use(&path).expect("the lock is readable"));
         drop(first);
-        assert!(!is_in_use(&path));
+        assert!(!is_in_use(&path).expect("the lock is readable"));
         fs::write(path.join("wal-0000000001"), b"data").expect("the directory exists");
         open(&path).expect("the directory is unlocked and contains only a node's files");
         fs::remove_dir_all(scratch("one-owner")).ok();

@@ -163,7 +163,7 @@ fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, Serv
         Member::open(&config, if config.syncs { disk } else { disk.without_syncs() }, seat)
     };
     let members = config.of_members().zip(seats).map(open).collect::<Result<Vec<_>, _>>()?;
-    for unused in folder::of_members(&config.data).iter().skip(members.len()) {
+    for unused in folder::of_members(&config.data).iter().flatten().skip(members.len()) {
         warn!(
             "{} belongs to a member that is not running: increase `members` again or, if `kvnode cluster remove` has \
              removed that member, delete the directory",

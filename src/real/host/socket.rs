@@ -10,6 +10,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// How long an accepted connection may be idle before the operating system starts sending keepalive probes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
+/// The number of unanswered probes that end a connection. As in Redis, they take another [`KEEPALIVE`]. With the
+/// defaults of Linux, the clients of a host that has vanished would occupy their places for twelve minutes.
+const PROBES: u32 = 3;
 
 /// How long an outgoing connection waits for a response from the other end before failing. Without this limit, TCP
 /// could take minutes to retransmit data after a long partition heals.
@@ -60,7 +63,10 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         let (stream, address) = self.0.accept().await?;
         // The connection still works if its socket options cannot be set.
-        let _slower = tune(&stream, &TcpKeepalive::new().with_time(KEEPALIVE));
+        let _slower = tune(
+            &stream,
+            &TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / PROBES).with_retries(PROBES),
+        );
         Ok((stream, address))
     }
 }

@@ -1,13 +1,14 @@
 //! [`Topology`]: the slot-to-node mapping, in the form that Redis cluster clients need.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::limits::SLOTS;
 use crate::base::time::Instant;
 use crate::node::look::Look;
+use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
@@ -62,7 +63,9 @@ impl Topology {
             replicas.sort_by_key(|&place| !members[place].responds);
             replicas
         };
-        let ranges = ranges((0..SLOTS).map(|slot| replicas(Slot(slot))));
+        // Some clients ask for the topology on every web request, so the work is done per run instead of per slot.
+        let runs = look.placement().into_iter().flat_map(Placement::runs);
+        let ranges = ranges(runs.map(|run| (replicas(Slot(run.start)), run)));
         let me = places.get(&status.node).map_or(status.node, |&place| members[place].node);
         Topology { me, epoch: status.layout, members, ranges }
     }
@@ -89,13 +92,14 @@ fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
     (kept, places)
 }
 
-/// Combines consecutive slots with the same replicas into ranges. Slots without replicas are omitted.
-fn ranges(slots: impl Iterator<Item = Vec<usize>>) -> Vec<SlotRange> {
+/// Combines consecutive runs of slots with the same replicas into ranges. Slots without replicas are omitted.
+fn ranges(runs: impl Iterator<Item = (Vec<usize>, Range<u16>)>) -> Vec<SlotRange> {
     let mut ranges: Vec<SlotRange> = Vec::new();
-    for (slot, replicas) in (0..).zip(slots).filter(|(_, replicas)| !replicas.is_empty()) {
+    for (replicas, run) in runs.filter(|(replicas, _)| !replicas.is_empty()) {
+        let (first, last) = (run.start, run.end - 1);
         match ranges.last_mut() {
-            Some(range) if range.last + 1 == slot && range.replicas == replicas => range.last = slot,
-            _ => ranges.push(SlotRange { first: slot, last: slot, replicas }),
+            Some(range) if range.last + 1 == first && range.replicas == replicas => range.last = last,
+            _ => ranges.push(SlotRange { first, last, replicas }),
         }
     }
     ranges
@@ -108,8 +112,15 @@ mod tests {
     #[test]
     fn consecutive_slots_with_the_same_replicas_form_a_range() {
         let (one, two, none) = (|| Vec::from([0, 1]), || Vec::from([1, 0]), Vec::new);
-        let found = ranges([one(), one(), two(), none(), two(), two()].into_iter());
+        let found = ranges([one(), one(), two(), none(), two(), two()].into_iter().zip([
+            0..1,
+            1..2,
+            2..3,
+            3..4,
+            4..6,
+            6..9,
+        ]));
         let range = |first, last, replicas| SlotRange { first, last, replicas };
-        assert_eq!(found, [range(0, 1, one()), range(2, 2, two()), range(4, 5, two())]);
+        assert_eq!(found, [range(0, 1, one()), range(2, 2, two()), range(4, 8, two())]);
     }
 }

@@ -227,11 +227,14 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
                 if began.elapsed() >= timing.patience {
                     queue.frames().clear();
                 }
-                debug!("connected to {address}");
+                match failures >= FAILURES {
+                    true => info!("connected to {address}"),
+                    false => debug!("connected to {address}"),
+                }
                 (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
                 tokio::select! {
                     Err(error) = carry(stream, keys, frames, &queue) => {
-                        info!("lost the connection to {address}: {error}; check that node's log for the cause");
+                        info!("lost the connection to {address}: {error}; check the network and that node's log");
                         check = names::CHECKS.0;
                     }
                     () = name.leaves(connected, &mut check) => {
@@ -280,11 +283,11 @@ async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Q
     loop {
         tokio::select! {
             written = tokio::time::timeout(SILENCE, keys.send(&mut write, &frames)) => written??,
-            _ = read.read(&mut closed) => return Err(io::ErrorKind::ConnectionReset.into()),
+            read = read.read(&mut closed) => return read.and(Err(io::ErrorKind::ConnectionReset.into())),
         }
         frames = tokio::select! {
             frames = queue.take(frames) => frames,
-            _ = read.read(&mut closed) => return Err(io::ErrorKind::ConnectionReset.into()),
+            read = read.read(&mut closed) => return read.and(Err(io::ErrorKind::ConnectionReset.into())),
         };
     }
 }

@@ -172,6 +172,9 @@ impl Roll {
     }
 }
 
+/// The fields of `CLIENT INFO` that the node does not track. Some libraries cannot parse a reply without them.
+const UNTRACKED: &str = "sub=0 psub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0";
+
 impl Known {
     fn line(&self, number: u64) -> String {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -180,7 +183,7 @@ impl Known {
         let command = if is_plain { self.command.to_ascii_lowercase() } else { b"NULL".to_vec() };
         format!(
             "id={number} addr={} laddr={} fd={} name={} age={} idle={} flags=N db=0 cmd={} user={} resp={} \
-             lib-name={} lib-ver={}\n",
+             lib-name={} lib-ver={} {UNTRACKED}\n",
             self.ends.client,
             self.ends.node,
             self.ends.file,
@@ -254,6 +257,7 @@ mod tests {
             ("ID", Err(SYNTAX.to_owned())),
             ("foo", Err(SYNTAX.to_owned())),
         ] {
+            let expected = expected.map(|lines| lines.replace('\n', &format!(" {UNTRACKED}\n")));
             assert_eq!(list(filter), expected, "{filter}");
         }
         roll.leave(one);

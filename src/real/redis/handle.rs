@@ -169,7 +169,7 @@ impl Handle {
             Some(Outcome::Listed(mut listed)) => {
                 listed.keys.retain(|(key, _)| self.user.may_use(key));
                 listed.disputed.retain(|key| self.user.may_use(key));
-                self.settle(&mut listed).await;
+                self.settle(&mut listed).await?;
                 Ok(*listed)
             }
             Some(failure) => Err(reply::error(&failure)),
@@ -177,11 +177,12 @@ impl Handle {
         }
     }
 
-    /// Reads the keys about which the replicas disagree, and corrects the page. If a read fails, the guess stands.
-    async fn settle(&self, listed: &mut Listed) {
+    /// Reads the keys about which the replicas disagree, and corrects the page. The guess stands for a key of
+    /// mixed types and for values that exceed the read limit.
+    async fn settle(&self, listed: &mut Listed) -> Result<(), String> {
         let disputed = core::mem::take(&mut listed.disputed);
         if disputed.is_empty() {
-            return;
+            return Ok(());
         }
         let options = Options { r: Some(Level::Quorum), ..Options::default() };
         for keys in disputed.chunks(TOGETHER) {
@@ -196,13 +197,15 @@ impl Handle {
                         (!is_deleted && !values.is_empty()).then_some(Holds::Plain)
                     }
                     Outcome::Typed { view, .. } => Some(view.holds()),
-                    _ => continue,
+                    Outcome::Rejected(Rejection::Type { .. }) => continue,
+                    failure => return Err(reply::error(&failure)),
                 };
                 listed.keys.retain(|(other, _)| other != key);
                 listed.keys.extend(holds.map(|holds| (key.clone(), holds)));
             }
         }
         listed.keys.sort_by_cached_key(|(key, _)| (slot_of(key), key.clone()));
+        Ok(())
     }
 
     /// Reads a key.

@@ -67,7 +67,7 @@ pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
 /// Returns the summary to print for a copy. `doubt` is the reason why the copy cannot be called verified, if any.
 pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
-    for member in folder::of_members(target) {
+    for member in folder::of_members(target)? {
         found.extend(look(&member, false)?.files);
     }
     let (files, bytes) = (found.len(), found.iter().map(|(_, bytes)| bytes).sum::<u64>());
@@ -100,7 +100,7 @@ pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool
 /// used an older one.
 pub fn layout_of(copy: &Path) -> io::Result<(u32, bool)> {
     let (mut newest, mut oldest) = (0, u32::MAX);
-    for member in folder::of_members(copy) {
+    for member in folder::of_members(copy)? {
         let notes = Notes::open(&mut ReadOnly::new(&member))
             .map_err(|cause| error(ErrorKind::Other, &member, cause))?;
         let versions = notes.and_then(|notes| notes.history).map_or((0, 0), |history| history.versions());
@@ -135,9 +135,14 @@ fn is_busy(cause: &io::Error) -> bool {
 }
 
 fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
-    let above = std::path::absolute(target)?.ancestors().find_map(|path| fs::canonicalize(path).ok());
-    let is_inside = |folder| above.as_ref().is_some_and(|above| above.starts_with(folder));
-    if members.iter().filter_map(|moment| fs::canonicalize(&moment.folder).ok()).any(is_inside) {
+    let resolve = |path: &Path| match fs::canonicalize(path) {
+        Err(cause) if folder::is_absent(&cause) || cause.kind() == ErrorKind::PermissionDenied => None,
+        resolved => Some(resolved.map_err(|cause| error(cause.kind(), path, cause))),
+    };
+    let above = std::path::absolute(target)?.ancestors().find_map(resolve).transpose()?;
+    let folders: Vec<_> =
+        members.iter().filter_map(|moment| resolve(moment.folder.as_ref())).collect::<io::Result<_>>()?;
+    if above.is_some_and(|above| folders.iter().any(|folder| above.starts_with(folder))) {
         let what = "this path is inside the node's data directory, where a backup would prevent the node from \
                     restarting: choose a different directory";
         return Err(error(ErrorKind::InvalidInput, target, what));
@@ -161,7 +166,7 @@ fn copy_members(node: &Remote, before: &[Moment], partial: &Path) -> io::Result<
             "the layout changed during the backup: retry once `kvnode cluster status` shows a settled layout";
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
-    folder::of_members(partial).iter().try_for_each(|member| finish(member))?;
+    folder::of_members(partial)?.iter().try_for_each(|member| finish(member))?;
     Inventory::take(partial)?.save(partial)
 }
 

@@ -189,6 +189,7 @@ fn status(reply: &Value) -> String {
     }
     out += &doubts(members);
     out += &full_disks(members);
+    out += &damage(reply);
     out += &sweep(reply);
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
@@ -275,6 +276,29 @@ fn full_disks(members: &[Value]) -> String {
         .unwrap_or_default()
 }
 
+/// Describes this node's damaged tables. Gossip shows another node's damage only as a transfer that does not advance.
+fn damage(reply: &Value) -> String {
+    let is_stalled = |it: &&Value| {
+        it["state"] == "up"
+            && it["moving"] != true
+            && it["fetched_percent"] == 0
+            && it["node"] != reply["node"]
+    };
+    let others =
+        spaced(&list(&reply["members"]).iter().filter(is_stalled).map(|it| it["node"].clone()).collect());
+    let others = others.map(|nodes| {
+        format!("data is missing or damaged on {nodes}: if this lasts, check their status and logs\n")
+    });
+    let own = reply["damaged_tables"].as_u64().filter(|&tables| tables > 0).map(|tables| {
+        format!(
+            "WARNING: damaged tables on this node: {tables}. Check its disk and log. The repair needs every other \
+             replica to be up.\nIf this node has the only copy, restore a backup; a layout change waits up to an hour \
+             for that copy, and then abandons it.\n"
+        )
+    });
+    own.into_iter().chain(others).collect()
+}
+
 /// Describes what the sweep of deleted keys is waiting for.
 fn sweep(reply: &Value) -> String {
     let nodes = spaced(&reply["sweep_waits_for"]);
@@ -302,7 +326,9 @@ fn doubts(members: &[Value]) -> String {
         format!("this node gets no replies from {nodes}, although they are up: check the network in both directions\n")
     });
     let late = marked(members, "stores_late").map(|nodes| {
-        format!("this node's latest write was not stored in time by {nodes}: check their disks and logs\n")
+        format!(
+            "this node's latest write was not stored in time by {nodes}: check the network and their disks\n"
+        )
     });
     silent.into_iter().chain(apart).chain(late).chain(accused).collect()
 }
@@ -465,5 +491,17 @@ mod tests {
         {
             assert!(status(&troubled).contains(part), "{part}");
         }
+    }
+
+    #[test]
+    fn the_status_reports_damage_on_this_node_and_on_others() {
+        let members = [("n1", false), ("n2", false), ("n3", true)].map(|(node, moving)| {
+            serde_json::json!({ "node": node, "state": "up", "moving": moving, "fetched_percent": 0 })
+        });
+        let reply = serde_json::json!({ "layout": 2, "node": "n1", "damaged_tables": 2, "members": members });
+        assert!(
+            ["tables on this node: 2", "damaged on n2:"].iter().all(|part| status(&reply).contains(part))
+        );
+        assert_eq!(damage(&serde_json::json!({ "damaged_tables": 0 })), "");
     }
 }

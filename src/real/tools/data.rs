@@ -74,8 +74,8 @@ impl Disk for ReadOnly {
     }
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
-        let entries = fs::read_dir(&self.0).map_err(disk_error)?.filter_map(Result::ok);
-        let names = entries.filter_map(|entry| FileName::parse(entry.file_name().to_str()?));
+        let entries: Vec<_> = fs::read_dir(&self.0).and_then(Iterator::collect).map_err(disk_error)?;
+        let names = entries.iter().filter_map(|entry| FileName::parse(entry.file_name().to_str()?));
         let mut files: Vec<FileName> = names.collect();
         files.sort_unstable();
         Ok(files)
@@ -98,7 +98,7 @@ pub struct Report {
 /// and checks every byte. A backup is also compared with its inventory. Fails if a running node is using the directory,
 /// because the files could change during the inspection.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
-    if folder::is_in_use(path) {
+    if folder::is_in_use(path)? {
         let text = "the directory is in use by a running node: stop the node first";
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
     }
@@ -112,7 +112,7 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
     let inventory = Inventory::read(path)?;
-    let members = folder::of_members(path);
+    let members = folder::of_members(path)?;
     let inspect = |index: usize| {
         let path = &members[index];
         let disk = &mut ReadOnly::new(path);
@@ -126,7 +126,11 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
             inventory.as_ref().map(|inventory| inventory.check(&members[0], index, verify)).transpose()?;
         let is_sound = found.findings.is_empty() && flaws.as_ref().is_none_or(Vec::is_empty);
         let advice = match flaws {
-            Some(_) if !is_sound => [ANOTHER_BACKUP.into()].into(),
+            Some(_)
+                if !is_sound && found.findings.iter().all(|finding| finding.what != inspect::UNREADABLE) =>
+            {
+                [ANOTHER_BACKUP.into()].into()
+            }
             _ => findings::advice(&found, Prospects::of(disk, members.len())),
         };
         let mut json = json_of(&found, &advice);

@@ -337,7 +337,7 @@ impl Drop for Cluster {
         }
         let Some(root) = &self.temporary else { return };
         // A node that was restarted manually is not a child of this process and may still need its directory.
-        match self.nodes.iter().find(|node| folder::is_in_use(&node.folder.join("data"))) {
+        match self.nodes.iter().find(|node| folder::is_in_use(&node.folder.join("data")).unwrap_or(false)) {
             Some(node) => print(&format!("{} is still running: keeping {}\n", node.name, root.display())),
             None => {
                 let _left_behind = fs::remove_dir_all(root);

@@ -9,11 +9,10 @@ use crate::node::cluster::notes::Notes;
 use crate::node::identity::{self, IdentityError, IdentityFlaw, Memory};
 use crate::node::whole_file::FileError;
 use crate::real::host::advice::{OTHER_VERSION, Prospects};
-use crate::storage::inspect::{Finding, Inspection, UNSUPPORTED};
+use crate::storage::inspect::{Finding, Inspection, UNREADABLE, UNSUPPORTED};
 
 const MISSING: &str = "the file is missing";
 const DAMAGED: &str = "the file's contents are not valid";
-const UNREADABLE: &str = "the file cannot be read";
 
 /// Checks the identity file and the layout file, and adds the results to `found`.
 pub fn add_own(found: &mut Inspection, disk: &mut dyn Disk) {

@@ -37,10 +37,12 @@ pub fn run(
     as_json: bool,
 ) -> io::Result<String> {
     let inventory = Inventory::read(backup)?;
-    if let Some(flaw) = inventory.as_ref().and_then(|inventory| inventory.check_members(backup)) {
+    if let Some(inventory) = &inventory
+        && let Some(flaw) = inventory.check_members(backup)?
+    {
         return Err(error(ErrorKind::InvalidData, backup, format!("{flaw}; use another backup. {SALVAGE}")));
     }
-    let members = folder::of_members(backup);
+    let members = folder::of_members(backup)?;
     if members.len() > config.members.into() {
         let what =
             format!("the backup has {0} members: set `members = {0}` in the configuration", members.len());
@@ -84,7 +86,10 @@ fn series_since(taken: SystemTime, config: &NodeConfig) -> u32 {
 /// Writes the identity from `backup` with a series that is `skipped` higher. Clients may still hold contexts and
 /// revisions from after the backup, which must not cover or outrank the writes of a restored cluster.
 fn restore_identity(backup: &Path, disk: &mut RealDisk, skipped: u32) -> io::Result<()> {
-    let found = identity::read(&mut ReadOnly::new(backup)).ok().flatten();
+    let found = match identity::read(&mut ReadOnly::new(backup)) {
+        Err(identity::IdentityError::Disk(cause)) => return Err(error(ErrorKind::Other, backup, cause)),
+        found => found.ok().flatten(),
+    };
     let mut identity = found.ok_or_else(|| error(ErrorKind::InvalidData, backup, UNUSABLE))?;
     let series = identity.series.saturating_add(skipped);
     identity::begin_series(&mut identity, series, disk)
@@ -118,7 +123,9 @@ fn doubt(restored: usize, configured: usize) -> String {
 /// Refuses a backup whose `members` were the whole cluster. They would decide on layouts and sweep deleted keys without
 /// asking any node that has joined since, and that node's newer keys would then count as deleted.
 fn check_has_peers(backup: &Path, members: usize) -> io::Result<()> {
-    let history = Notes::read(&mut ReadOnly::new(backup)).ok().and_then(|notes| notes.history);
+    let notes =
+        Notes::open(&mut ReadOnly::new(backup)).map_err(|cause| error(ErrorKind::Other, backup, cause))?;
+    let history = notes.and_then(|notes| notes.history);
     if history.is_none_or(|history| history.newest().members().len() > members) {
         return Ok(());
     }

@@ -41,29 +41,7 @@ pub fn data(siblings: &Siblings) -> String {
 /// Returns the ID of the message's operation and whether the message is a response. The ID is unique only within the
 /// node that started the operation.
 pub fn operation(message: &Message) -> Option<(OpId, bool)> {
-    let op = match message {
-        Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => forwarding.op,
-        Message::DeadlineWanted { op, .. }
-        | Message::Forwarded { op, .. }
-        | Message::Store { op, .. }
-        | Message::Stored { op, .. }
-        | Message::Hint { op, .. }
-        | Message::Hinted { op, .. }
-        | Message::Fetch { op, .. }
-        | Message::Fetched { op, .. }
-        | Message::Register { op, .. }
-        | Message::Registered { op, .. }
-        | Message::List { op, .. }
-        | Message::Listed { op, .. } => *op,
-        Message::Gossip(_)
-        | Message::Attested(..)
-        | Message::LayoutWanted
-        | Message::Stopping
-        | Message::Notices(_)
-        | Message::Layouts(_)
-        | Message::Decision(_)
-        | Message::Exchange(_) => return None,
-    };
+    let op = message.op()?;
     (op != NO_REPLY).then_some((op, message.is_response()))
 }
 
@@ -226,6 +204,8 @@ pub fn message(message: &Message) -> String {
         Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {
             format!("forwards {}", command(&forwarding.request.command))
         }
+        Message::Ping(_) => "asks whether its earlier frames have been handled".into(),
+        Message::Pong(_) => "has handled the earlier frames".into(),
         Message::DeadlineWanted { .. } => "asks whether the forwarded write is still wanted".into(),
         Message::Forwarded { outcome: Some(outcome), .. } => format!("forwarded: {}", ended(outcome)),
         Message::Forwarded { outcome: None, .. } => "has no record of the forwarded write".into(),

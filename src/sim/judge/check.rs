@@ -148,7 +148,7 @@ pub fn of_world(
     ];
     let kept = ghost.without_lost(comparable(history, ghost));
     let kept = without_registers(&kept);
-    checks.extend(types::held(&kept, probe));
+    checks.extend(types::held(cluster, &kept, probe));
     checks.push(siblings::held(cluster, &kept, probe));
     checks.extend(lifetime::held(&kept, probe).filter(|_| ghost.is_quiet() && !probe.has_unconfirmed_expiry));
     checks.push(actors::check(probe, ghost));

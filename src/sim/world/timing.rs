@@ -46,7 +46,11 @@ pub fn is_local(kind: &str) -> bool {
 
 pub fn kind_of(message: &Message) -> &'static str {
     match message {
-        Message::Gossip(_) | Message::Attested(..) | Message::Notices(_) => "gossip",
+        Message::Gossip(_)
+        | Message::Attested(..)
+        | Message::Notices(_)
+        | Message::Ping(_)
+        | Message::Pong(_) => "gossip",
         Message::LayoutWanted | Message::Layouts(_) => "layout",
         Message::Decision(_) => "decision",
         Message::Stopping => "stopping",

@@ -42,7 +42,7 @@ use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
-use crate::node::coordinate::seats::keepers;
+use crate::node::coordinate::seats::{dead_first, further_stand_in, keepers};
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
@@ -182,7 +182,10 @@ impl Reads {
                     ctx.out.facts.extend((!hints.is_empty()).then_some(Fact::HintRead));
                     read.take(node, hints);
                 }
-                Held::Digest(_) | Held::Refused => read.tally.failed(node),
+                Held::Digest(_) | Held::Refused => {
+                    read.tally.keeper_refused(node);
+                    ask_stand_ins(read, op, ctx);
+                }
             }
             return self.advance(op, replica, ctx);
         }
@@ -199,7 +202,10 @@ impl Reads {
                 read.tally.late(node);
                 ask_stand_ins(read, op, ctx);
                 read.tally.failed(node);
-                self.ask_another(op, ctx);
+                // This request replaces the refused one, so it adds no load.
+                if let Some((node, fetch)) = self.next_copy(op, ctx) {
+                    ctx.send(node, fetch);
+                }
             }
             Held::Siblings(siblings) => {
                 let early = read.copies.found(&siblings);
@@ -216,15 +222,21 @@ impl Reads {
         self.advance(op, replica, ctx);
     }
 
-    /// Requests a full copy from the next replica, either because none has arrived in time or because a replica has
-    /// rejected the read.
+    /// Requests a full copy from the next replica, because none has arrived in time.
     pub fn ask_another(&mut self, op: OpId, ctx: &mut Context) {
-        let Some(read) = self.open.get_mut(&op).filter(|read| !read.copies.is_found()) else { return };
-        let Some(node) = read.copies.next(&read.order) else { return };
+        if let Some((node, fetch)) = self.next_copy(op, ctx) {
+            ctx.resend(node, fetch);
+        }
+    }
+
+    /// Returns the next replica to ask for a full copy, if the read still needs one, and the request to send.
+    fn next_copy(&mut self, op: OpId, ctx: &mut Context) -> Option<(NodeId, Message)> {
+        let read = self.open.get_mut(&op).filter(|read| !read.copies.is_found())?;
+        let node = read.copies.next(&read.order)?;
         read.copies.ask(node);
         ctx.fact(Fact::ReadSpeculated);
         ctx.timers.set(ctx.now.mono + ctx.responses.copy_patience(), Timer::Whole(op));
-        ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
+        Some((node, Message::Fetch { op, key: read.key.clone(), digest: false }))
     }
 
     /// Stops waiting for nodes that have not responded in time, but still resends the request to them in case a frame
@@ -234,7 +246,7 @@ impl Reads {
         for node in read.tally.missing_keepers().collect::<Vec<_>>() {
             ctx.note_absent(node, read.asked);
             read.tally.failed(node);
-            ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
+            ctx.resend(node, Message::Fetch { op, key: read.key.clone(), digest: false });
         }
         let absent: PerReplica<NodeId> = read.tally.waits_for().collect();
         for &node in &absent {
@@ -242,7 +254,7 @@ impl Reads {
             if node != ctx.me() {
                 if !ctx.responses.reads.is_queued(node, read.started, ctx.now.mono) {
                     let digest = read.copies.is_found();
-                    ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest });
+                    ctx.resend(node, Message::Fetch { op, key: read.key.clone(), digest });
                 }
                 match ctx.note_absent(node, read.asked) {
                     Absence::Silent { since } if read.gives_up(node, since, ctx.now.mono) => {
@@ -253,14 +265,13 @@ impl Reads {
                 }
             }
         }
-        store_again(read, op, replica, ctx);
+        store_again(read, op, ctx);
         if read.consistency.sloppy {
             ctx.out.facts.extend((!absent.is_empty()).then_some(Fact::PassedOver));
             ask_stand_ins(read, op, ctx);
         }
         read.asked = ctx.now.mono;
-        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
-        read.late = ctx.wait(op, ctx.now.mono.since(read.started).max(ctx.responses.read_patience()));
+        read.late = ctx.wait_again(op, ctx.now.mono.since(read.started).max(ctx.responses.read_patience()));
         self.advance(op, replica, ctx);
     }
 
@@ -437,11 +448,10 @@ fn stand_in_for_vacant(
     placement: &Placement,
     ctx: &mut Context,
 ) {
-    for replica in tally.vacant().collect::<PerReplica<NodeId>>() {
+    for replica in dead_first(tally.vacant(), ctx) {
         // If the layout has changed, the next node clockwise may already have received this read as a replica. Such a
         // node cannot also be a stand-in.
-        let responds = |node| ctx.responds(node);
-        let Some(node) = preference::next_stand_in(placement, slot_of(key), responds, tally.seated()) else {
+        let Some(node) = further_stand_in(placement, slot_of(key), tally.seated(), ctx) else {
             return;
         };
         let is_asked = tally.asks_keeper(node);
@@ -483,10 +493,11 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
 
 /// Resends the result to each replica that has not stored it in time. Marks the silent replicas as stalled so that
 /// other nodes can stand in for them.
-fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Context) {
+fn store_again(read: &mut Read, op: OpId, ctx: &mut Context) {
     let Some(goal) = &read.goal else { return };
     for node in goal.unstored().filter(|&node| node != ctx.me()).collect::<PerReplica<NodeId>>() {
-        bring_to_goal(read, op, node, replica, ctx);
+        let (key, siblings) = (read.key.clone(), goal.siblings.clone());
+        ctx.resend(node, Message::Store { op, key, siblings, early: false });
         if ctx.note_absent(node, read.asked) != Absence::Late {
             read.tally.stalled(node);
         }

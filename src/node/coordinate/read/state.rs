@@ -145,6 +145,7 @@ impl Read {
             // The client receives the result anyway, because it cannot reconcile the siblings without reading them.
             Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
             Some(_) => None,
+            None if self.tally.missing_keepers().any(|node| ctx.may_respond(node)) => None,
             None => (self.tally.is_hopeless() || self.tally.complete()).then(|| self.failed()),
         }
     }

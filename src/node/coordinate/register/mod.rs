@@ -399,10 +399,9 @@ impl Registers {
         for node in round.poll.waits_for().into_iter().filter(|&node| node != me) {
             ctx.note_absent(node, round.asked);
         }
-        send(&key, round, ctx);
-        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
+        queries(&key, round).for_each(|(node, query)| ctx.resend(node, query));
         let waited = ctx.now.mono.since(round.asked).max(round.write_patience(ctx));
-        round.late = ctx.wait(op, waited);
+        round.late = ctx.wait_again(op, waited);
         self.advance(&key, true, replica, ctx);
     }
 
@@ -483,11 +482,14 @@ fn poll(key: &[u8], ctx: &Context) -> Result<Poll, Rejection> {
 
 /// Sends a round's query to the replicas that have not replied yet.
 fn send(key: &Bytes, round: &Round, ctx: &mut Context) {
-    let Some(ask) = round.ask() else { return };
-    for node in round.poll.waits_for() {
-        let (op, key, ask) = (round.question, key.clone(), Box::new(ask.clone()));
-        ctx.send(node, Message::Register { op, key, ask });
-    }
+    queries(key, round).for_each(|(node, query)| ctx.send(node, query));
+}
+
+fn queries(key: &Bytes, round: &Round) -> impl Iterator<Item = (NodeId, Message)> {
+    let (op, ask) = (round.question, round.ask());
+    let query =
+        move |node| Some((node, Message::Register { op, key: key.clone(), ask: Box::new(ask.clone()?) }));
+    round.poll.waits_for().into_iter().filter_map(query)
 }
 
 /// Cancels a task's deadline timer and sends its outcome.

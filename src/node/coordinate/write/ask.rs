@@ -272,9 +272,9 @@ impl Questions {
             return self.end(op, ctx).map(|(question, _)| (question, Learned::Moved));
         }
         for &node in &question.waits_for {
-            ctx.send(node, Message::Fetch { op, key: question.request.key.clone(), digest: false });
+            ctx.resend(node, Message::Fetch { op, key: question.request.key.clone(), digest: false });
         }
-        question.late = ctx.wait(op, ctx.now.mono.since(question.started));
+        question.late = ctx.wait_again(op, ctx.now.mono.since(question.started));
         None
     }
 

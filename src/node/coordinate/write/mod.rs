@@ -34,7 +34,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
-use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
+use crate::node::coordinate::seats::{StandIns, dead_first, further_stand_in, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::number::{
     Numbered, can_catch_up, number_again, number_and_store, number_hints,
@@ -46,7 +46,7 @@ use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::responses::Absence;
 use crate::quorum::write::{Ack, Proof, WriteTally};
-use crate::ring::preference::next_stand_in;
+
 use crate::ring::token::slot_of;
 
 /// The writes that this node coordinates.
@@ -302,7 +302,7 @@ impl Writes {
         let (slot, me, counting) = (write.slot, ctx.me(), write.tally.counting());
         let responds = |node| if counting.sloppy { ctx.responds(node) } else { ctx.usable(node) };
         let replicas = placement.replicas(slot).iter().copied();
-        let absent = replicas.clone().filter(|&node| !responds(node)).collect();
+        let absent = dead_first(replicas.clone().filter(|&node| !responds(node)), ctx);
         let mut standing = stand_ins(placement, slot, absent, ctx);
         // This node may have started the write as a stand-in and since become a replica, in which case it stores the
         // write like any other replica.
@@ -324,7 +324,7 @@ impl Writes {
             let (key, siblings) = (write.key.clone(), write.siblings.clone());
             ctx.send(node, Message::Store { op, key, siblings, early });
         }
-        pairs.iter().for_each(|&(node, target)| send_hint(node, target, op, &write, ctx));
+        pairs.iter().for_each(|&(node, target)| ctx.send(node, hint(target, op, &write)));
         if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
             write.keepers = keepers(placement, slot, ctx);
             write.keepers.retain(|&node| node != me && !write.tally.stands_in(node));
@@ -482,14 +482,13 @@ impl Writes {
         for node in write.tally.waits_for().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>() {
             if !ctx.responses.writes.is_queued(node, write.started, ctx.now.mono) {
                 let (key, siblings) = (write.key.clone(), write.siblings.clone());
-                ctx.send(node, Message::Store { op, key, siblings, early });
+                ctx.resend(node, Message::Store { op, key, siblings, early });
             }
         }
         if write.tally.counting().sloppy {
             pass_over(op, write, ctx);
         }
-        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
-        write.late = ctx.wait(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
+        write.late = ctx.wait_again(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
         self.advance(op, replica, ctx);
     }
 
@@ -648,9 +647,8 @@ fn keep_hint(target: NodeId, key: &Bytes, siblings: &Arc<Siblings>, ctx: &mut Co
     ctx.send(ctx.me(), Message::Hint { op: NO_REPLY, target, key, siblings });
 }
 
-fn send_hint(node: NodeId, target: NodeId, op: OpId, write: &WriteOp, ctx: &mut Context) {
-    let (key, siblings) = (write.key.clone(), write.siblings.clone());
-    ctx.send(node, Message::Hint { op, target, key, siblings });
+fn hint(target: NodeId, op: OpId, write: &WriteOp) -> Message {
+    Message::Hint { op, target, key: write.key.clone(), siblings: write.siblings.clone() }
 }
 
 /// Records which nodes have not responded in time. If too few nodes remain to meet W, asks other nodes to keep hints.
@@ -659,10 +657,10 @@ fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
         ctx.note_absent(node, write.started);
         write.tally.failed(node);
         // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
-        send_hint(node, target, op, write, ctx);
+        ctx.resend(node, hint(target, op, write));
     }
     let me = ctx.me();
-    let vacant = write.tally.vacant().filter(|&node| node != me);
+    let vacant = dead_first(write.tally.vacant().filter(|&node| node != me), ctx).into_iter();
     // Record every replica that has not responded, even if it needs no stand-in, so that later requests skip it.
     let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
     for (target, absence) in vacant {
@@ -680,11 +678,11 @@ fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context
     }
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
-    let next = next_stand_in(placement, write.slot, |node| ctx.responds(node), write.tally.seated());
+    let next = further_stand_in(placement, write.slot, write.tally.seated(), ctx);
     if let Some(node) = next {
         ctx.fact(Fact::PassedOver);
         write.tally.stand_in(node, target);
-        send_hint(node, target, op, write, ctx);
+        ctx.send(node, hint(target, op, write));
     }
 }
 

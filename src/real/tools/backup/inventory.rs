@@ -51,7 +51,7 @@ impl Inventory {
         };
         Ok(Inventory {
             taken: SystemTime::now(),
-            members: folder::of_members(backup).iter().map(list).collect::<io::Result<_>>()?,
+            members: folder::of_members(backup)?.iter().map(list).collect::<io::Result<_>>()?,
         })
     }
 
@@ -69,7 +69,7 @@ impl Inventory {
                 error(ErrorKind::InvalidData, &path, what)
             }),
             Err(cause) if cause.kind() != ErrorKind::NotFound => Err(error(cause.kind(), &path, cause)),
-            Err(_) if backup.join(UNFINISHED).exists() => {
+            Err(_) if backup.join(UNFINISHED).try_exists()? => {
                 let what = "this backup was interrupted or is still running: use a backup that has finished";
                 Err(error(ErrorKind::InvalidData, backup, what))
             }
@@ -82,16 +82,16 @@ impl Inventory {
     pub fn check(&self, backup: &Path, index: usize, verify: bool) -> io::Result<Vec<String>> {
         let member = folder::of_member(backup, index);
         let mut flaws = self.check_files(index, &files(&member)?, |file| path_of(&member, file), verify)?;
-        flaws.extend(self.check_members(backup).filter(|_| index == 0));
+        flaws.extend(self.check_members(backup)?.filter(|_| index == 0));
         Ok(flaws)
     }
 
     /// Describes the first member whose directory is missing from `backup` or does not belong there.
-    pub fn check_members(&self, backup: &Path) -> Option<String> {
-        let (found, listed) = (folder::of_members(backup).len(), self.members.len());
+    pub fn check_members(&self, backup: &Path) -> io::Result<Option<String>> {
+        let (found, listed) = (folder::of_members(backup)?.len(), self.members.len());
         let what = if found < listed { "is missing" } else { "is not in the inventory" };
         let member = folder::of_member(backup, found.min(listed));
-        (found != listed).then(|| format!("the directory {} {what}", member.display()))
+        Ok((found != listed).then(|| format!("the directory {} {what}", member.display())))
     }
 
     /// Returns every difference between the files `found` and those listed for the member at `index`. `locate` gives

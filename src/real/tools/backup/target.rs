@@ -70,7 +70,12 @@ impl Target {
     }
 
     fn is_taken(&self) -> bool {
-        if self.is_in_place() { self.path.join(INVENTORY).exists() } else { self.path.exists() }
+        // In case of doubt, a finished backup must not be cleared.
+        if self.is_in_place() {
+            self.path.join(INVENTORY).try_exists().unwrap_or(true)
+        } else {
+            self.path.exists()
+        }
     }
 
     fn lock(&self) -> io::Result<File> {
@@ -123,7 +128,7 @@ impl Target {
             _ => Ok(()),
         };
         remove(self.partial.join(INVENTORY))?;
-        for member in folder::of_members(&self.partial).iter().rev() {
+        for member in folder::of_members(&self.partial)?.iter().rev() {
             files(member)?.into_iter().try_for_each(|file| remove(path_of(member, file)))?;
             remove(member.join(LOCK))?;
             if *member != self.partial {

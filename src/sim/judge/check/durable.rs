@@ -6,7 +6,7 @@
 //!
 //! - A write with a context replaces the versions that the context covers.
 //! - A write without a context replaces everything that its coordinator holds. Its response context covers the replaced
-//!   versions. If such a write received no response, it may have replaced anything.
+//!   versions. If such a write received no response and [may still stand](may_stand), it may have replaced anything.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with that dot also replaces the
 //! acknowledged version. The acknowledged version may therefore be missing if the contexts of later writes cover
@@ -26,8 +26,8 @@
 //! detects values that disappear too early.
 //!
 //! For edits of convergent types, and for deletes of edited keys, only the clock is checked here;
-//! [`types`](super::types) checks the values. A floor covers any old write, so such a key, like a register, must also
-//! still exist unless a write may have removed it.
+//! [`types`](super::types) checks the values. A floor covers any old write, and a write may vanish along with the
+//! versions that it replaced. Every key must therefore also still exist unless a write may have removed it.
 //!
 //! Clocks are exact sets of writes, so "covers" has neither false positives nor false negatives. No two requests for a
 //! key may share a dot.
@@ -45,6 +45,7 @@ use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::check::writes::may_stand;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Operation};
@@ -93,7 +94,7 @@ fn check_key(
     let writes: Vec<&Operation> = operations.iter().copied().filter(|one| one.is_write()).collect();
     let mut acknowledged = 0;
     let mut dots: BTreeMap<Dot, &Operation> = BTreeMap::new();
-    let mut known = None;
+    let (mut known, mut is_reported) = (None, false);
     // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
     // examines the values of edited keys.
     let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_relative());
@@ -114,16 +115,18 @@ fn check_key(
             if hinted.iter().any(|clock| clock.covers(dot)) {
                 continue;
             }
+            is_reported |= !replaces_all;
             judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
         } else if !held.holds(dot) && !replaces_all && !is_cleared && write.lifetime.is_none() {
-            let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes));
+            let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes, held));
             if !known.to_another(dot) && !known.by_another_try(cluster, write, operations) {
                 let why = || format!("lost; it was not replaced by any write that could have seen {dot}");
+                is_reported = true;
                 judge(write, "dropped", &why);
             }
         }
     }
-    if replaces_all
+    if !is_reported
         && held.is_deleted()
         && hinted.is_empty()
         && let Some(write) = never_removed(&writes)
@@ -153,19 +156,22 @@ struct Known {
     /// For each acknowledged write without a context, its dot and the clock from its response context. The clock covers
     /// the writes that the coordinator had seen.
     found: Vec<(Dot, Clock)>,
-    /// Whether any write had neither a context nor a response. Such a write may have replaced anything.
+    /// Whether a write with neither a context nor a response may have replaced anything.
     anything: bool,
 }
 
 impl Known {
-    fn of(cluster: ClusterId, key: &Bytes, writes: &[&Operation]) -> Known {
+    fn of(cluster: ClusterId, key: &Bytes, writes: &[&Operation], held: &Siblings) -> Known {
+        let values: Vec<Bytes> = held.versions().iter().filter_map(|version| version.value.clone()).collect();
+        // Attempts at one request replace each other without a trace in any context.
+        let has_ids = writes.iter().any(|write| write.request.is_some());
         let mut known = Known { told: Clock::EMPTY, found: Vec::new(), anything: false };
         let open = |token: &Bytes| context::open(cluster, key, token).unwrap_or_default();
         for write in writes.iter().filter(|write| write.class() != Class::Rejected) {
             match (&write.context, &write.result) {
                 (Some(token), _) => known.told.join(&open(token)),
                 (None, End::Written { dot, context, .. }) => known.found.push((*dot, open(context))),
-                (None, _) => known.anything = true,
+                (None, _) => known.anything |= has_ids || may_stand(write, &values),
             }
         }
         known

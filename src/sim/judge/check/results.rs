@@ -9,7 +9,8 @@ use std::vec::Vec;
 
 use crate::sim::judge::check::finding::{Check, Findings};
 use crate::sim::judge::check::recency::{self, Quorums};
-use crate::sim::judge::check::types::{self, Edit, Known};
+use crate::sim::judge::check::types;
+use crate::sim::judge::check::types::edits::{Edit, Known};
 use crate::sim::judge::steady::Period;
 use crate::sim::world::operation::{Kind, Operation};
 

@@ -99,6 +99,18 @@ impl Writes<'_> {
         };
         for &number in shown {
             let write = &self.writes[number];
+            let returned = |by: &Operation| {
+                let text = format!("{}, but its clock covers the write that replaced it: {by}", name(write));
+                Finding::new("returned", text).by(write.operation).by(by)
+            };
+            // A single attempt with a context has one dot, even if no response has revealed it.
+            if write.dot.is_none()
+                && !write.is_retried
+                && write.operation.context.is_some()
+                && let Some(by) = self.overwritten_by(number, clock)
+            {
+                found(returned(by));
+            }
             let Some(dot) = write.dot.filter(|_| !is_exempt(write)) else { continue };
             let replacers = self.replacers(number, dot).iter().map(|by| self.writes[*by].operation);
             let known = replacers
@@ -120,8 +132,7 @@ impl Writes<'_> {
                 (is_it(write) && self.has_seen(write, dot)) || has_read()
             });
             if let Some(by) = known {
-                let text = format!("{}, but its clock covers the write that replaced it: {by}", name(write));
-                found(Finding::new("returned", text).by(write.operation).by(by));
+                found(returned(by));
             } else if let Some(by) = beside {
                 let by = self.writes[by].operation;
                 let text = format!("{} alongside a write that had seen it: {by}", name(write));

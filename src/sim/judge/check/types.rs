@@ -9,88 +9,68 @@
 //! combination of increments.
 //!
 //! If only one request added a member and a client then removes it, a retry of that request must not resurrect the
-//! member. This rule applies as long as the store remembers the request ([`DONE_MAX`]).
+//! member. This rule applies as long as the store remembers the request.
 //!
-//! This check has a limitation: after a delete, or if too many increments have an unknown outcome, it verifies only
-//! that the sum lies between a lower and an upper bound.
+//! A delete removes exactly the edits that its context covers ([`Removals`]). Hashes, and keys that have been
+//! overwritten or given a lifetime, are subject to the weaker rules of [`elements`].
+//!
+//! This check has a limitation: if too many increments are uncertain, it verifies only that the sum lies between a
+//! lower and an upper bound.
+
+pub(super) mod edits;
+mod elements;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{ClusterId, RequestId};
-use crate::base::limits::DONE_MAX;
+use crate::base::id::ClusterId;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
-use crate::causal::dot::{Actor, Dot};
+use crate::causal::dot::Dot;
 use crate::causal::types::counter::Counter;
-use crate::causal::types::part::{PartContent, RECENT_MAX};
+use crate::causal::types::part::PartContent;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::check::types::edits::{Edit, Edits, Known, Shown};
+use crate::sim::judge::check::types::elements::Elements;
+use crate::sim::judge::check::types::removals::Removals;
 use crate::sim::judge::probe::{Key, Probe};
-use crate::sim::world::operation::{Class, End, Kind, Operation};
+use crate::sim::world::operation::{End, Kind, Operation};
 
 /// The check tries every subset of the uncertain increments if there are at most this many.
 const MAYBE_MAX: usize = 16;
+/// The same limit for a key that has been deleted. Such a key tends to have many uncertain increments at every read.
+const MAYBE_DELETED_MAX: usize = 8;
 
-/// An edit request and all of its attempts.
-pub(super) struct Edit<'a> {
-    kind: Kind,
-    value: Option<&'a Bytes>,
-    pub start: Instant,
-    pub tries: u32,
-    /// The acknowledged attempt, with its dot and its result.
-    pub acknowledged: Option<(Dot, &'a Operation, i64)>,
-    first: &'a Operation,
-    /// Whether several attempts may have been applied; see [`Edits::is_forgotten`].
-    is_forgotten: bool,
-}
-
-/// Whether an edit is reflected in the value that a reader sees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Known {
-    Yes,
-    Maybe,
-    No,
-}
-
-/// The writes to one key, grouped by request, and the reads of the key.
-#[derive(Default)]
-pub(super) struct Edits<'a> {
-    edits: Vec<Edit<'a>>,
-    reads: Vec<&'a Operation>,
-}
-
-/// A value as observed by a reader.
-struct Shown<'a> {
-    clock: &'a Clock,
-    end: Instant,
-    sum: Option<i64>,
-    members: Option<BTreeSet<&'a Bytes>>,
-}
-
-/// Checks the counter and set values that clients read. Returns `None` if the history has no edits.
+/// Checks the values that clients read from edited keys. Returns `None` if the history has no edits.
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
-    let keys = keys(history);
+    let keys = edited(history);
     let mut findings = Findings::default();
     let mut reads = 0;
     for key in keys.values() {
+        let elements = (!key.is_simple()).then(|| Elements::of(key));
         for read in &key.reads {
             let (End::Found { values, context, .. }, Some(end)) = (&read.result, read.end) else { continue };
             let Ok(clock) = context::open(cluster, &read.key, context) else { continue };
             reads += 1;
             let shown = Shown { clock: &clock, end, ..key.told(values) };
-            key.judge(&shown, &mut |wrong| findings.add(|| wrong.found_by(read)));
+            let found = &mut |wrong: Finding| findings.add(|| wrong.found_by(read));
+            match &elements {
+                None => key.judge(cluster, &shown, found),
+                Some(elements) => elements.judge(cluster, key, values, &shown, found),
+            }
         }
     }
-    let looked_at = format!("{reads} reads of counters and sets, each with every known edit counted once");
+    let looked_at = format!("{reads} reads of edited keys, each with every known edit counted once");
     (!keys.is_empty()).then(|| findings.conclude("types", looked_at))
 }
 
 /// Checks the values stored on the nodes at the end of the run. Returns `None` if the history has no edits.
-pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
+pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<Check> {
     let keys = keys(history);
     let mut findings = Findings::default();
     for (&name, key) in &keys {
@@ -102,7 +82,7 @@ pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
         let sum = Counter::of(held.parts().iter()).value();
         let (end, members) = (Instant(u64::MAX), Some(members.collect()));
         let shown = Shown { clock: held.clock(), end, sum: Some(sum.unwrap_or(0)), members };
-        key.judge(&shown, &mut |wrong| findings.add(|| wrong.held_in(name)));
+        key.judge(cluster, &shown, &mut |wrong| findings.add(|| wrong.held_in(name)));
     }
     let looked_at =
         format!("{} counters and sets held at the end, each with every edit counted once", keys.len());
@@ -111,124 +91,19 @@ pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
 
 /// Returns the operations on each counter or set that was never overwritten or given a lifetime.
 pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
-    let edits = history.iter().filter(|operation| operation.kind.is_edit());
-    let edited: BTreeSet<&Bytes> = edits.map(|edit| &edit.key).collect();
-    let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
-    let mut keys: BTreeMap<&Bytes, Edits> =
-        keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect();
-    keys.retain(|_, key| {
-        key.edits.iter().all(|edit| matches!(edit.kind, Kind::Incr | Kind::Sadd | Kind::Srem | Kind::Delete))
-    });
+    let mut keys = edited(history);
+    keys.retain(|_, key| key.is_simple());
     keys
 }
 
-impl<'a> Edit<'a> {
-    fn try_out(&mut self, operation: &'a Operation) {
-        self.tries += u32::from(operation.class() != Class::Rejected);
-        if let End::Written { dot, result, rounds, .. } = operation.result {
-            // A reader may have seen only the result of the first round, whose dot is not in any response. The second
-            // round therefore counts as another attempt.
-            self.tries += u32::from(rounds > 1);
-            self.acknowledged = Some((dot, operation, result));
-        }
-    }
-
-    /// Returns whether this edit is reflected in a value that was read with `clock` at time `end`.
-    fn known(&self, clock: &Clock, end: Instant) -> Known {
-        match self.acknowledged {
-            _ if self.tries == 0 || self.start > end => Known::No,
-            Some((dot, ..)) if clock.covers(dot) => Known::Yes,
-            Some(_) if self.tries == 1 => Known::No,
-            _ => Known::Maybe,
-        }
-    }
-
-    fn step(&self) -> i64 {
-        let text = self.value.and_then(|value| core::str::from_utf8(value).ok());
-        text.and_then(|text| text.parse().ok()).unwrap_or(0)
-    }
-
-    /// Returns whether this edit may have removed the member that `add` inserted.
-    fn may_remove(&self, add: &Edit, clock: &Clock, end: Instant) -> bool {
-        let is_over = |remove: &Operation| remove.end.is_some_and(|ended| ended < add.start);
-        let is_meant = self.kind == Kind::Delete || (self.kind == Kind::Srem && self.value == add.value);
-        is_meant
-            && self.known(clock, end) != Known::No
-            && match self.acknowledged {
-                // A removal that found nothing to remove, or that completed before `add` started, cannot have affected
-                // the member.
-                Some((_, remove, removed)) => {
-                    !(self.tries == 1 && (is_over(remove) || (self.kind == Kind::Srem && removed == 0)))
-                }
-                None => true,
-            }
-    }
+fn edited(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
+    let edits = history.iter().filter(|operation| operation.kind.is_edit());
+    let edited: BTreeSet<&Bytes> = edits.map(|edit| &edit.key).collect();
+    let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
+    keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect()
 }
 
-impl<'a> Edits<'a> {
-    fn of(operations: Vec<&'a Operation>) -> Edits<'a> {
-        let (mut key, mut requests) = (Edits::default(), BTreeMap::<RequestId, usize>::new());
-        for operation in operations {
-            if !operation.is_write() {
-                key.reads.push(operation);
-                continue;
-            }
-            let known = operation.request.and_then(|request| requests.get(&request).copied());
-            let at = known.unwrap_or_else(|| key.begin(operation));
-            requests.extend(operation.request.map(|request| (request, at)));
-            key.edits[at].try_out(operation);
-        }
-        for at in 0..key.edits.len() {
-            key.edits[at].is_forgotten = key.edits[at].tries > 1 && key.is_forgotten(&key.edits[at]);
-        }
-        key
-    }
-
-    fn begin(&mut self, first: &'a Operation) -> usize {
-        let Operation { kind, start, ref value, .. } = *first;
-        self.edits.push(Edit {
-            kind,
-            value: value.as_ref(),
-            start,
-            tries: 0,
-            acknowledged: None,
-            first,
-            is_forgotten: false,
-        });
-        self.edits.len() - 1
-    }
-
-    /// Returns whether there were few enough attempts (at most [`DONE_MAX`]) for the store to remember every request
-    /// for this key.
-    fn remembers(&self) -> bool {
-        self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
-    }
-
-    /// Returns whether the store may have forgotten one attempt at an increment before applying another.
-    fn is_forgotten(&self, edit: &Edit) -> bool {
-        let end =
-            |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
-        if edit.first.is_strong {
-            let between =
-                self.edits.iter().filter(|other| other.start < end(edit) && end(other) > edit.start);
-            return between.count() > DONE_MAX;
-        }
-        // A paused node may hold an attempt long after its client has retried through another node.
-        let answered = self.reads.iter().copied().chain(self.edits.iter().map(|other| other.first));
-        let later = answered.filter(|other| other.node == edit.first.node && other.start >= edit.start);
-        let resumed = later.filter_map(|other| other.end).min().unwrap_or(Instant(u64::MAX));
-        let resumed = resumed.max(edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or_default());
-        let mut steps: BTreeMap<Actor, usize> = BTreeMap::new();
-        for other in self.edits.iter().filter(|other| other.start < resumed && end(other) > edit.start) {
-            other.acknowledged.iter().for_each(|(dot, ..)| *steps.entry(dot.actor).or_default() += 1);
-        }
-        steps.into_values().any(|steps| steps > RECENT_MAX)
-    }
-
-    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Edit<'a>> {
-        self.edits.iter().filter(move |edit| edit.kind == kind)
-    }
-
+impl Edits<'_> {
     /// Returns the sum or the members that a reader saw. If the key could be either a counter or a set, a non-numeric
     /// value counts as a member.
     fn told<'v>(&self, values: &'v [Bytes]) -> Shown<'v> {
@@ -247,38 +122,50 @@ impl<'a> Edits<'a> {
         Shown { clock, end: Instant::ZERO, sum: sum.filter(|_| is_sum), members }
     }
 
-    fn judge(&self, shown: &Shown, found: &mut dyn FnMut(Finding)) {
+    fn judge(&self, cluster: ClusterId, shown: &Shown, found: &mut dyn FnMut(Finding)) {
+        let removals = Removals::of(cluster, self, shown);
         if shown.sum.is_none() && shown.members.is_none() {
             found(Finding::new("not-a-counter", "something that is not a counter".into()));
         }
         if let Some(sum) = shown.sum {
-            self.judge_sum(sum, |edit| edit.known(shown.clock, shown.end), found);
+            let tried_max = if removals.is_empty() { MAYBE_MAX } else { MAYBE_DELETED_MAX };
+            self.judge_steps(sum, |step| removals.leave(step, shown), tried_max, found);
         }
         if let Some(members) = &shown.members {
-            self.judge_members(members, shown, found);
+            self.judge_members(members, shown, &removals, found);
         }
     }
 
-    /// Checks a sum. `known` returns whether an increment is included in the sum.
+    /// Checks a sum. `known` returns whether it reflects an edit. A delete may have removed any increment.
     pub fn judge_sum(&self, sum: i64, known: impl Fn(&Edit) -> Known, found: &mut dyn FnMut(Finding)) {
+        let at_most_maybe = |step: &Edit| if known(step) == Known::No { Known::No } else { Known::Maybe };
+        match self.of_kind(Kind::Delete).any(|delete| known(delete) != Known::No) {
+            true => self.judge_steps(sum, at_most_maybe, 0, found),
+            false => self.judge_steps(sum, known, MAYBE_MAX, found),
+        }
+    }
+
+    /// Checks a sum exactly if at most `tried_max` increments are uncertain, and otherwise checks its bounds.
+    fn judge_steps(
+        &self,
+        sum: i64,
+        known: impl Fn(&Edit) -> Known,
+        tried_max: usize,
+        found: &mut dyn FnMut(Finding),
+    ) {
         let of = |wanted: Known| {
             let steps = self.of_kind(Kind::Incr).filter(|step| known(step) == wanted);
             steps.map(Edit::step).collect::<Vec<i64>>()
         };
         let (sure, mut maybe) = (of(Known::Yes), of(Known::Maybe));
-        let is_deleted = self.of_kind(Kind::Delete).any(|delete| known(delete) != Known::No);
-        let mut least: i64 = sure.iter().sum();
-        if is_deleted {
-            maybe.extend(&sure);
-            least = 0;
-        }
+        let least: i64 = sure.iter().sum();
         let twice = self.of_kind(Kind::Incr).filter(|step| step.is_forgotten && known(step) != Known::No);
         maybe.extend(twice.flat_map(|step| std::iter::repeat_n(step.step(), step.tries as usize - 1)));
         let missing = sum - least;
         let low: i64 = maybe.iter().filter(|step| **step < 0).sum();
         let high: i64 = maybe.iter().filter(|step| **step > 0).sum();
-        let explained = (low..=high).contains(&missing)
-            && (is_deleted || maybe.len() > MAYBE_MAX || sums(&maybe).contains(&missing));
+        let explained =
+            (low..=high).contains(&missing) && (maybe.len() > tried_max || sums(&maybe).contains(&missing));
         if !explained {
             let maybe = maybe.len();
             let text = format!(
@@ -288,7 +175,13 @@ impl<'a> Edits<'a> {
         }
     }
 
-    fn judge_members(&self, members: &BTreeSet<&Bytes>, shown: &Shown, found: &mut dyn FnMut(Finding)) {
+    fn judge_members(
+        &self,
+        members: &BTreeSet<&Bytes>,
+        shown: &Shown,
+        removals: &Removals,
+        found: &mut dyn FnMut(Finding),
+    ) {
         let mut added: BTreeMap<&Bytes, Vec<&Edit>> = BTreeMap::new();
         for add in self.of_kind(Kind::Sadd).filter(|add| add.known(shown.clock, shown.end) != Known::No) {
             added.entry(add.value.expect("a member")).or_default().push(add);
@@ -298,15 +191,10 @@ impl<'a> Edits<'a> {
             found(Finding::new("never-added", text));
         }
         for (member, adds) in added {
-            let removes: Vec<&Edit> = self
-                .edits
-                .iter()
-                .filter(|edit| {
-                    edit.kind == Kind::Delete || (edit.kind == Kind::Srem && edit.value == Some(member))
-                })
-                .collect();
+            let removes: Vec<&Edit> =
+                self.of_kind(Kind::Srem).filter(|edit| edit.value == Some(member)).collect();
             let stays = |add: &&&Edit| {
-                add.known(shown.clock, shown.end) == Known::Yes
+                removals.leave(add, shown) == Known::Yes
                     && !removes.iter().any(|remove| remove.may_remove(add, shown.clock, shown.end))
             };
             let member_text = member.escape_ascii();
@@ -314,6 +202,13 @@ impl<'a> Edits<'a> {
                 (false, Some(add), _) => {
                     let text = format!("no {member_text}, although it was not removed: {}", add.first);
                     found(Finding::new("member-lost", text).by(add.first));
+                }
+                (true, ..) if adds.iter().all(|add| removals.leave(add, shown) == Known::No) => {
+                    let text = format!(
+                        "{member_text}, but its clock covers a delete that had seen {}",
+                        adds[0].first
+                    );
+                    found(Finding::new("member-returned", text).by(adds[0].first));
                 }
                 (true, _, [add]) if add.tries == 1 || (add.acknowledged.is_some() && self.remembers()) => {
                     if let Some(remove) = removes.iter().find(|remove| remove.took_out(shown.clock)) {
@@ -349,7 +244,8 @@ fn sums(steps: &[i64]) -> BTreeSet<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::NodeId;
+    use crate::base::id::{NodeId, RequestId};
+    use crate::base::limits::DONE_MAX;
     use crate::base::time::WallTime;
     use crate::causal::dot::{Actor, Write};
     use crate::causal::types::edit::{Edit as Change, Update};
@@ -358,7 +254,7 @@ mod tests {
     const OTHER: Actor = Actor { node: NodeId(2), epoch: 0 };
 
     fn told(sample: &Sample) -> [Check; 2] {
-        let (read, held) = (check(CLUSTER, &sample.history), held(&sample.history, &sample.probe()));
+        let (read, held) = (check(CLUSTER, &sample.history), held(CLUSTER, &sample.history, &sample.probe()));
         [read.expect("the history has edits"), held.expect("the history has edits")]
     }
 

@@ -4,7 +4,8 @@
 //!
 //! A write with a context can replace only what that context covers. A write without a context replaces everything that
 //! its coordinator holds, and the response context covers what was replaced. If a write has neither a context nor a
-//! response, it may have replaced anything.
+//! response, it may have replaced anything. Likewise, a read hides its values from Redis clients only if it may have
+//! observed a tombstone or an expired value beside them.
 //!
 //! If a replica's clock covers a value that the replica does not have, the clock also covers the write that replaced
 //! the value, because replicas always receive clocks and versions together. The rule therefore holds for every read,
@@ -37,14 +38,26 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
     let mut reads = 0;
     for key in keys(cluster, history).values() {
         let mut standing = Standing { puts: key.puts().collect(), replaced_by: BTreeMap::new() };
+        let expires = key.writes.iter().any(|write| write.operation.lifetime.is_some());
         for read in &key.operations {
-            let (End::Found { context, .. }, Some(end)) = (&read.result, read.end) else { continue };
+            let (End::Found { context, values, is_deleted, .. }, Some(end)) = (&read.result, read.end) else {
+                continue;
+            };
             let clock = context::open(cluster, &read.key, context);
             if let Some(clock) = clock.ok().filter(|_| !context.is_empty()) {
                 reads += 1;
-                let known = Known { clock: &clock, end, anonymous: key.dots.may_cover_unknown(&clock, end) };
+                let known =
+                    Known { clock: &clock, end, anonymous: key.dots.may_cover_unknown(&clock, end), values };
                 standing.check(key, read, &known, &mut findings);
                 check_covered(key, read, &clock, &mut findings);
+                if *is_deleted && !values.is_empty() && !expires && !key.may_have_tombstone(&known) {
+                    let text = || {
+                        format!(
+                            "{read} reported the key as deleted, but observed no delete that still stands"
+                        )
+                    };
+                    findings.add(|| Finding::new("false-tombstone", text()).by(read));
+                }
             }
         }
     }

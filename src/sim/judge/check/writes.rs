@@ -1,7 +1,8 @@
 //! [`Writes`]: the writes to one key, and what each of them replaced.
 //!
 //! A write with a context replaces what that context covers. A write without a context replaces what the context in its
-//! response covers. A write with neither a context nor a response may have replaced anything.
+//! response covers. A write with neither a context nor a response may have replaced anything. However, such a put
+//! explains a missing version only while its own value stands: whatever replaced the put has also seen that version.
 
 use core::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +66,8 @@ pub struct Known<'a> {
     pub end: Instant,
     /// Whether the clock may cover writes of unknown outcome.
     pub anonymous: bool,
+    /// The values that the read returned.
+    pub values: &'a [Bytes],
 }
 
 /// Returns the writes to each key. Keys that hold convergent types are left to the [`types`](super::types) check.
@@ -100,6 +103,12 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Write
         Writes { cluster, operations, writes, dots, remembers, by_value: OnceCell::new() }
     };
     keys.into_iter().map(|(name, operations)| (name, of_key(operations))).collect()
+}
+
+/// Returns whether a write may be the last of its line, given the `values` that are left. Tombstones and expired values
+/// do not show.
+pub fn may_stand(write: &Operation, values: &[Bytes]) -> bool {
+    write.lifetime.is_some() || write.put().is_none_or(|value| values.contains(value))
 }
 
 impl<'a> Writes<'a> {
@@ -163,7 +172,7 @@ impl<'a> Writes<'a> {
         let write = &self.writes[number];
         let is_it = |by: usize| {
             let by = &self.writes[by];
-            self.may_know(by, known) && self.could_replace(by, write, dot)
+            self.may_know(by, known) && self.could_replace(by, write, dot, known)
         };
         // The write found for the previous read usually qualifies for this one too.
         let last = write.gone_by.get();
@@ -185,13 +194,40 @@ impl<'a> Writes<'a> {
 
     /// Returns whether `by` could have replaced version `dot`, which `write` created. This includes the case where `by`
     /// replaced the version from another attempt at the same request, even though that version's dot is unknown.
-    fn could_replace(&self, by: &Write, write: &Write, dot: Dot) -> bool {
+    fn could_replace(&self, by: &Write, write: &Write, dot: Dot, known: &Known) -> bool {
         let is_same = write.operation.request.is_some() && write.operation.request == by.operation.request;
         let replaced = self.replaced(by).filter(|_| by.operation.context.is_some() || !by.is_retried);
         !is_same
-            && replaced.is_none_or(|replaced| {
-                replaced.covers(dot) || (write.is_retried && self.dots.anonymous(replaced) > 0)
-            })
+            && match replaced {
+                Some(replaced) => {
+                    replaced.covers(dot) || (write.is_retried && self.dots.anonymous(replaced) > 0)
+                }
+                None => by.is_retried || write.is_retried || may_stand(by.operation, known.values),
+            }
+    }
+
+    /// Returns whether the tombstone of a delete may be among the siblings that a read observed.
+    pub fn may_have_tombstone(&self, known: &Known) -> bool {
+        let deletes =
+            self.writes.iter().enumerate().rev().filter(|(_, write)| write.operation.put().is_none());
+        deletes.filter(|(_, delete)| self.may_know(delete, known)).any(|(number, delete)| {
+            let Some(dot) = delete.dot.filter(|_| !delete.is_retried && !delete.is_again) else {
+                return true;
+            };
+            !self
+                .replacers(number, dot)
+                .iter()
+                .filter_map(|&by| self.writes[by].operation.dot())
+                .any(|by| known.clock.covers(by))
+        })
+    }
+
+    /// Returns an acknowledged write that `clock` covers and whose client had read the version of write `number`.
+    pub fn overwritten_by(&self, number: usize, clock: &Clock) -> Option<&'a Operation> {
+        let is_covered = |by: usize| self.writes[by].operation.dot().is_some_and(|dot| clock.covers(dot));
+        let by =
+            (number + 1..self.writes.len()).find(|&by| is_covered(by) && self.found(by).contains(&number))?;
+        Some(self.writes[by].operation)
     }
 
     /// Returns the indices of the writes whose versions were in the response that supplied this write's context.

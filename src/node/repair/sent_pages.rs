@@ -1,0 +1,83 @@
+//! [`SentPages`]: fits the pages of transfers and table repairs to the link that carries them.
+//!
+//! A page that takes seconds to arrive delays the heartbeats behind it, and its recipient requests it again in the
+//! meantime. A ping therefore follows each large page. The source does not repeat the page until the reply shows that
+//! the page has left the link, and the reply's delay determines the size of later pages.
+
+use alloc::collections::BTreeMap;
+
+use crate::base::id::{NodeId, OpId};
+use crate::base::time::Instant;
+use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::repair::transfer::ENTRY_OVERHEAD;
+use crate::node::replica::Replica;
+use crate::repair::allowance::{self, Allowance};
+use crate::repair::exchange::Exchange;
+use crate::repair::refetch::Part;
+
+/// The size in bytes from which a ping follows a page.
+const LARGE: usize = allowance::LEAST / 4;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct SentPages(BTreeMap<NodeId, PageRecipient>);
+
+#[derive(Clone, Debug, Default, Hash)]
+struct PageRecipient {
+    /// The part that the node requested last.
+    asked: Option<Part>,
+    /// The unanswered ping behind the last page, with its time and the size of that page.
+    ping: Option<(OpId, Instant, usize)>,
+    allowance: Allowance,
+}
+
+impl SentPages {
+    /// Returns the largest size for a page of `part`, or `None` if that page may still be on its way.
+    pub fn room(&mut self, to: NodeId, part: &Part, ctx: &mut Context) -> Option<usize> {
+        if !ctx.can_ping(to) {
+            self.0.remove(&to);
+            return Some(usize::MAX);
+        }
+        let recipient = self.0.entry(to).or_default();
+        if recipient.ping.is_some() && recipient.asked.as_ref() == Some(part) {
+            ctx.fact(Fact::PageWithheld);
+            // The first ping or its reply may have been lost.
+            ctx.ping(to);
+            return None;
+        }
+        // A node requests the next page before it reads the ping.
+        recipient.confirm(ctx);
+        recipient.asked = Some(part.clone());
+        Some(recipient.allowance.bytes())
+    }
+
+    pub fn send(&mut self, to: NodeId, page: Exchange, replica: &mut Replica, ctx: &mut Context) {
+        let sizes = page.entries().iter().map(|(key, siblings)| key.len() + siblings.value_bytes());
+        let bytes = sizes.map(|size| size + ENTRY_OVERHEAD).sum();
+        replica.send_page(to, page, ctx);
+        if let Some(recipient) = self.0.get_mut(&to).filter(|_| bytes >= LARGE) {
+            recipient.ping = Some((ctx.ping(to), ctx.now.mono, bytes));
+        }
+    }
+
+    pub fn on_pong(&mut self, from: NodeId, op: OpId, ctx: &Context) {
+        if let Some(recipient) = self.0.get_mut(&from)
+            && recipient.ping.is_some_and(|ping| ping.0 <= op)
+        {
+            recipient.confirm(ctx);
+        }
+    }
+
+    /// Forgets the nodes that are down. They may return over another link.
+    pub fn round(&mut self, ctx: &Context) {
+        self.0.retain(|&node, _| !ctx.view.is_down(node));
+    }
+}
+
+impl PageRecipient {
+    fn confirm(&mut self, ctx: &Context) {
+        if let Some((_, at, bytes)) = self.ping.take() {
+            self.allowance.note(bytes, ctx.now.mono.since(at), ctx.config.consistency.timeout);
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! [`Edits`]: the requests that have written to an edited key, and whether a reader has observed them.
+
+use core::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::RequestId;
+use crate::base::limits::DONE_MAX;
+use crate::base::time::Instant;
+use crate::causal::clock::Clock;
+use crate::causal::dot::{Actor, Dot};
+use crate::causal::types::part::RECENT_MAX;
+use crate::sim::world::operation::{Class, End, Kind, Operation};
+
+/// An edit request and all of its attempts.
+pub struct Edit<'a> {
+    pub kind: Kind,
+    pub value: Option<&'a Bytes>,
+    pub start: Instant,
+    pub tries: u32,
+    /// The acknowledged attempt, with its dot and its result.
+    pub acknowledged: Option<(Dot, &'a Operation, i64)>,
+    pub first: &'a Operation,
+    /// Whether several attempts may have been applied; see [`Edits::is_forgotten`].
+    pub is_forgotten: bool,
+    /// A cache for [`Edit::replaced`].
+    pub replaced: OnceCell<Option<Clock>>,
+}
+
+/// Whether an edit is reflected in the value that a reader sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Known {
+    Yes,
+    Maybe,
+    No,
+}
+
+/// The writes to one key, grouped by request, and the reads of the key.
+#[derive(Default)]
+pub struct Edits<'a> {
+    pub edits: Vec<Edit<'a>>,
+    pub reads: Vec<&'a Operation>,
+}
+
+/// A value as observed by a reader.
+pub struct Shown<'a> {
+    pub clock: &'a Clock,
+    pub end: Instant,
+    pub sum: Option<i64>,
+    pub members: Option<BTreeSet<&'a Bytes>>,
+}
+
+impl<'a> Edit<'a> {
+    fn try_out(&mut self, operation: &'a Operation) {
+        self.tries += u32::from(operation.class() != Class::Rejected);
+        if let End::Written { dot, result, rounds, .. } = operation.result {
+            // A reader may have seen only the result of the first round, whose dot is not in any response. The second
+            // round therefore counts as another attempt.
+            self.tries += u32::from(rounds > 1);
+            self.acknowledged = Some((dot, operation, result));
+        }
+    }
+
+    /// Returns whether this edit is reflected in a value that was read with `clock` at time `end`.
+    pub fn known(&self, clock: &Clock, end: Instant) -> Known {
+        match self.acknowledged {
+            _ if self.tries == 0 || self.start > end => Known::No,
+            Some((dot, ..)) if clock.covers(dot) => Known::Yes,
+            Some(_) if self.tries == 1 => Known::No,
+            _ => Known::Maybe,
+        }
+    }
+
+    pub fn step(&self) -> i64 {
+        let text = self.value.and_then(|value| core::str::from_utf8(value).ok());
+        text.and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    /// Returns whether this removal of a member or field may have undone `add`, which inserted it.
+    pub fn may_remove(&self, add: &Edit, clock: &Clock, end: Instant) -> bool {
+        let is_over = |remove: &Operation| remove.end.is_some_and(|ended| ended < add.start);
+        self.known(clock, end) != Known::No
+            && match self.acknowledged {
+                // A removal that found nothing to remove, or that completed before `add` started, cannot have affected
+                // the member.
+                Some((_, remove, removed)) => {
+                    !(self.tries == 1 && (is_over(remove) || (self.kind == Kind::Srem && removed == 0)))
+                }
+                None => true,
+            }
+    }
+}
+
+impl<'a> Edits<'a> {
+    pub fn of(operations: Vec<&'a Operation>) -> Edits<'a> {
+        let (mut key, mut requests) = (Edits::default(), BTreeMap::<RequestId, usize>::new());
+        for operation in operations {
+            if !operation.is_write() {
+                key.reads.push(operation);
+                continue;
+            }
+            let known = operation.request.and_then(|request| requests.get(&request).copied());
+            let at = known.unwrap_or_else(|| key.begin(operation));
+            requests.extend(operation.request.map(|request| (request, at)));
+            key.edits[at].try_out(operation);
+        }
+        for at in 0..key.edits.len() {
+            key.edits[at].is_forgotten = key.edits[at].tries > 1 && key.is_forgotten(&key.edits[at]);
+        }
+        key
+    }
+
+    fn begin(&mut self, first: &'a Operation) -> usize {
+        let Operation { kind, start, ref value, .. } = *first;
+        self.edits.push(Edit {
+            kind,
+            value: value.as_ref(),
+            start,
+            tries: 0,
+            acknowledged: None,
+            first,
+            is_forgotten: false,
+            replaced: OnceCell::new(),
+        });
+        self.edits.len() - 1
+    }
+
+    /// Returns whether there were few enough attempts (at most [`DONE_MAX`]) for the store to remember every request
+    /// for this key.
+    pub fn remembers(&self) -> bool {
+        self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
+    }
+
+    /// Returns whether the store may have forgotten one attempt at an increment before applying another.
+    fn is_forgotten(&self, edit: &Edit) -> bool {
+        let end =
+            |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
+        if edit.first.is_strong {
+            let between =
+                self.edits.iter().filter(|other| other.start < end(edit) && end(other) > edit.start);
+            return between.count() > DONE_MAX;
+        }
+        // A paused node may hold an attempt long after its client has retried through another node.
+        let answered = self.reads.iter().copied().chain(self.edits.iter().map(|other| other.first));
+        let later = answered.filter(|other| other.node == edit.first.node && other.start >= edit.start);
+        let resumed = later.filter_map(|other| other.end).min().unwrap_or(Instant(u64::MAX));
+        let resumed = resumed.max(edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or_default());
+        let mut steps: BTreeMap<Actor, usize> = BTreeMap::new();
+        for other in self.edits.iter().filter(|other| other.start < resumed && end(other) > edit.start) {
+            other.acknowledged.iter().for_each(|(dot, ..)| *steps.entry(dot.actor).or_default() += 1);
+        }
+        steps.into_values().any(|steps| steps > RECENT_MAX)
+    }
+
+    pub fn is_simple(&self) -> bool {
+        self.edits.iter().all(|edit| matches!(edit.kind, Kind::Incr | Kind::Sadd | Kind::Srem | Kind::Delete))
+    }
+
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Edit<'a>> {
+        self.edits.iter().filter(move |edit| edit.kind == kind)
+    }
+}
