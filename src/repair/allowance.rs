@@ -8,7 +8,7 @@ use crate::base::time::Duration;
 
 /// The initial and smallest allowance, in bytes.
 pub const LEAST: usize = 32 << 10;
-/// A time in a queue is short if this many of them would fit into the request timeout.
+/// Data counts as prompt if its queueing delay is at most the request timeout divided by this number.
 const PROMPT: u64 = 8;
 
 #[derive(Clone, Copy, Debug, Default, Hash)]

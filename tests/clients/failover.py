@@ -1,9 +1,9 @@
-"""The failover step that the Python cluster checks share."""
+"""The steps that the Python cluster checks share."""
 import asyncio
 import os
 import signal
 import time
-from common import RUN, report
+from common import RUN, finish, report
 
 
 async def survives(write_and_read):
@@ -22,3 +22,13 @@ async def survives(write_and_read):
         await asyncio.sleep(0.02)
     print(f"     {count} pairs, {errors} errors, the last after {last:.1f} s {text}")
     report("recovers after a node is killed", last < 5)
+
+
+def in_both_modes(use):
+    """Runs a check with a standalone client and with a cluster client, and then exits."""
+    for mode in ["standalone", "cluster"]:
+        try:
+            asyncio.run(use(mode))
+        except Exception as error:
+            report(mode, False, repr(error))
+    finish()

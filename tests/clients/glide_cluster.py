@@ -1,8 +1,7 @@
 """valkey-glide, standalone and as a cluster client."""
-import asyncio
 import glide
-from common import HOST, PORT, RUN, finish, report
-from failover import survives
+from common import HOST, PORT, RUN, report
+from failover import in_both_modes, survives
 
 
 async def use(mode):
@@ -34,9 +33,4 @@ async def use(mode):
     await r.close()
 
 
-for mode in ["standalone", "cluster"]:
-    try:
-        asyncio.run(use(mode))
-    except Exception as error:
-        report(mode, False, repr(error))
-finish()
+in_both_modes(use)

@@ -1,8 +1,7 @@
 """valkey-py, standalone and as a cluster client."""
-import asyncio
 import valkey
-from common import HOST, PORT, RUN, check, finish, report
-from failover import survives
+from common import HOST, PORT, RUN, check, report
+from failover import in_both_modes, survives
 
 
 async def use(mode):
@@ -22,9 +21,4 @@ async def use(mode):
         await survives(pair)
 
 
-for mode in ["standalone", "cluster"]:
-    try:
-        asyncio.run(use(mode))
-    except Exception as error:
-        report(mode, False, repr(error))
-finish()
+in_both_modes(use)

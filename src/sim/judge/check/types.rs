@@ -11,7 +11,7 @@
 //! If only one request added a member and a client then removes it, a retry of that request must not resurrect the
 //! member. This rule applies as long as the store remembers the request.
 //!
-//! A delete removes exactly the edits that its context covers ([`Removals`]). Hashes, and keys that have been
+//! A plain delete removes exactly the edits that its response covers ([`Removals`]). Hashes, and keys that have been
 //! overwritten or given a lifetime, are subject to the weaker rules of [`elements`].
 //!
 //! This check has a limitation: if too many increments are uncertain, it verifies only that the sum lies between a

@@ -105,8 +105,7 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Write
     keys.into_iter().map(|(name, operations)| (name, of_key(operations))).collect()
 }
 
-/// Returns whether a write may be the last of its line, given the `values` that are left. Tombstones and expired values
-/// do not show.
+/// Returns whether a key may still hold a write's version. `values` omits tombstones and expired values.
 pub fn may_stand(write: &Operation, values: &[Bytes]) -> bool {
     write.lifetime.is_some() || write.put().is_none_or(|value| values.contains(value))
 }
