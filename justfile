@@ -64,6 +64,10 @@ record-formats:
 mutants *names:
     tests/mutants/run {{names}}
 
+# Measure how soon random worlds find the planted bugs without any scenario (`just mutants-worlds --help`).
+mutants-worlds *args:
+    tests/mutants/worlds {{args}}
+
 # Measure how well `kvsim shrink` and `kvsim explain` perform on a sample of the planted bugs, or on the named bugs.
 mutants-causes *names:
     tests/mutants/causes {{names}}

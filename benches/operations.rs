@@ -249,6 +249,7 @@ fn is_of_an_operation(message: &Message) -> bool {
             | Message::Notices(_)
             | Message::Attested(..)
             | Message::Exchange(_)
+            | Message::Tagged(..)
             | Message::LayoutWanted
             | Message::Layouts(_)
             | Message::Decision(_)

@@ -8,6 +8,11 @@
 #
 #     kubectl apply -f deploy/autoscaler.yaml
 #
+# Then delete the `replicas` line from kubernetes.yaml and run the following command. Otherwise, the next
+# `kubectl apply` stops all the added pods at once, and some of their keys become unreadable.
+#
+#     kubectl apply set-last-applied -f deploy/kubernetes.yaml
+#
 # The autoscaler never scales down, because a member has to hand off its data before its pod is deleted.
 # shrink.yaml takes those steps in order.
 

@@ -44,7 +44,7 @@ metadata:
   name: kvnode
 spec:
   serviceName: kvnode-peers
-  replicas: 5
+  replicas: 5                        # remove this line if you use autoscaler.yaml, as that file explains
   podManagementPolicy: Parallel      # nodes can start in any order; updates still restart one pod at a time
   minReadySeconds: 10                # time for the other nodes to deliver the writes that the pod missed
   selector:
@@ -64,16 +64,20 @@ spec:
             matchLabels: { app: kvnode }
       containers:
         - name: kvnode
-          image: kvnode:latest
+          image: kvnode:latest       # built from deploy/Dockerfile; put your registry and version here
+          imagePullPolicy: IfNotPresent
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - { name: KVNODE_CLUSTER, value: kvnode }
             - { name: KVNODE_DATA, value: /data/node }
             - { name: KVNODE_CLIENT, value: "0.0.0.0:6379" }
             - { name: KVNODE_PEER, value: "0.0.0.0:7379" }
             - { name: KVNODE_HTTP, value: "0.0.0.0:9379" }
             - { name: KVNODE_ADVERTISE, value: "$(POD).kvnode-peers:7379" }
+            - { name: KVNODE_ADVERTISE_CLIENT, value: "$(POD).kvnode-peers.$(NAMESPACE).svc:6379" }
             # Once the cluster has formed, keep kvnode-0 from founding another one if it loses its volume: before you
             # start it with an empty volume, put another member first in this list.
             - { name: KVNODE_SEEDS, value: "kvnode-0.kvnode-peers:7379,kvnode-1.kvnode-peers:7379" }

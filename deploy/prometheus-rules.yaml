@@ -14,19 +14,37 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is not responding. Other replicas and stand-ins are serving its keys."
+          summary: "{{ $labels.instance }} is not responding. Check its process and its log."
       - alert: KvnodeSlotsUnserved
         expr: kvnode_slots_unserved > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is rejecting requests for {{ $value }} of 16384 slots: too few nodes are up."
+      - alert: KvnodeSlotsUnreadable
+        expr: kvnode_slots_unreadable > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no replica of {{ $value }} slots: their old data is unreadable."
+      - alert: KvnodeMajorityLost
+        expr: kvnode_slots_without_majority > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "On {{ $labels.instance }}, strong keys and strict quorums fail in {{ $value }} of 16384 slots."
       - alert: KvnodeReplicasMissing
         expr: max(kvnode_slots_short) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "Slots have been short of copies for 30 minutes. `kvnode cluster status` shows why."
+      - alert: KvnodeDiskFilling
+        expr: kvnode_disk_ratio > 0.85
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk on {{ $labels.instance }} is more than 85% full. Add space or nodes."
       - alert: KvnodeDiskFull
         expr: rate(kvnode_facts_total{fact="disk_full"}[5m]) > 0
         labels: { severity: critical }

@@ -22,9 +22,21 @@ rules:
     resources: [statefulsets, statefulsets/scale]
     resourceNames: [kvnode]
     verbs: [get, patch, update]
-  - { apiGroups: [""], resources: [pods, pods/exec], verbs: [get] }
-  - { apiGroups: [""], resources: [pods/exec], verbs: [create] }
-  - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, delete] }
+  # Without these names, the job could enter any pod and delete any volume in the namespace. Extend both lists if you
+  # raise `maxReplicas` in autoscaler.yaml.
+  - apiGroups: [""]
+    resources: [pods, pods/exec]
+    verbs: [get, create]             # with `resourceNames`, `create` allows `exec` but no new pods
+    resourceNames: [
+      kvnode-0, kvnode-1, kvnode-2, kvnode-3, kvnode-4, kvnode-5, kvnode-6, kvnode-7, kvnode-8, kvnode-9, kvnode-10,
+      kvnode-11, kvnode-12, kvnode-13, kvnode-14, kvnode-15, kvnode-16, kvnode-17, kvnode-18, kvnode-19]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, delete]
+    resourceNames: [
+      data-kvnode-0, data-kvnode-1, data-kvnode-2, data-kvnode-3, data-kvnode-4, data-kvnode-5, data-kvnode-6,
+      data-kvnode-7, data-kvnode-8, data-kvnode-9, data-kvnode-10, data-kvnode-11, data-kvnode-12, data-kvnode-13,
+      data-kvnode-14, data-kvnode-15, data-kvnode-16, data-kvnode-17, data-kvnode-18, data-kvnode-19]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

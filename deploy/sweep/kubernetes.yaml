@@ -40,6 +40,7 @@ spec:
       containers:
         - name: kvsim
           image: kvsim:latest
+          imagePullPolicy: IfNotPresent
           command: [sh, -c]
           args:
             - |

@@ -238,9 +238,27 @@ impl<V: Value> SiblingsOf<V> {
         let replaced = |dot: Dot, stands: bool| other.clock.covers(dot) && !stands;
         self.clock.descends(&other.clock)
             && !self.versions.iter().any(|version| replaced(version.dot, other.holds(version.dot)))
-            && !self.parts.iter().any(|part| replaced(part.dot, holds(&other.parts, part.dot)))
+            && !self
+                .parts
+                .iter()
+                .any(|part| replaced(part.dot, holds(&other.parts, part.dot) || other.has_missed(part)))
             && (self.done.knows(&other.done) || other.is_swept_by(self))
             && !self.is_swept_by(other)
+    }
+
+    /// Returns whether `total` comes from an increment that was in flight when a sweep ended: the floor covers it,
+    /// and yet these siblings hold the total that it replaced. An ordinary merge would drop both totals.
+    fn has_missed(&self, total: &TypedPart) -> bool {
+        let is_total = |part: &TypedPart| matches!(part.content, PartContent::Counted(_));
+        let is_earlier = |part: &TypedPart| {
+            (part.dot.actor, &part.field) == (total.dot.actor, &total.field)
+                && part.dot < total.dot
+                && is_total(part)
+        };
+        is_total(total)
+            && total.dot.series() < self.clock.floor()
+            && !holds(&self.parts, total.dot)
+            && self.parts.iter().any(is_earlier)
     }
 
     /// Returns whether `other` shows that a sweep has removed this key along with its recent requests. Otherwise, two
@@ -549,7 +567,9 @@ impl Siblings {
         self.versions.retain(|version| stays(version.dot, &other.versions, &other.clock));
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));
         self.versions.sort_by_key(Version::dot);
-        self.parts.retain(|part| stays(part.dot, &other.parts, &other.clock));
+        let late: Vec<TypedPart> = other.parts.iter().filter(|part| self.has_missed(part)).cloned().collect();
+        self.parts.retain(|part| stays(part.dot, &other.parts, &other.clock) || other.has_missed(part));
+        self.parts.extend(late);
         self.parts.extend(news(&other.parts, &self.clock).cloned());
         self.parts.sort_by_key(TypedPart::dot);
         self.clock.join(&other.clock);

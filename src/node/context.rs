@@ -19,12 +19,13 @@ use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
-use crate::node::message::{Message, NO_REPLY, PINGS_SINCE};
+use crate::node::message::{Message, NO_REPLY, PINGS_SINCE, TAGS_SINCE};
 use crate::node::outbox::{Outbox, Send, Target};
 use crate::node::pace::PATIENCE_MAX;
 use crate::node::request::Rejection;
 use crate::node::responses::{Absence, Responses};
 use crate::node::timer::{Timer, Timers};
+use crate::repair::exchange::Exchange;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
@@ -203,13 +204,20 @@ impl Context<'_> {
         }
     }
 
+    /// Sends a request whose reply must carry `tag`, unless the recipient is not known to understand tags.
+    pub fn send_tagged(&mut self, to: NodeId, tag: OpId, request: Exchange) {
+        let tag = Some(tag).filter(|_| self.view.version(to) >= Some(TAGS_SINCE));
+        self.send(to, Message::tagged(tag, request));
+    }
+
     /// Sends a request again in case it was lost, unless it [may still be queued](crate::node::resends).
     pub fn resend(&mut self, to: NodeId, request: Message) {
         let (op, now) = (request.op().unwrap_or(NO_REPLY), self.now.mono);
         if to != self.me() && !self.can_ping(to) {
             self.responses.resends.unlimited = Some(op);
         }
-        if !self.can_ping(to) || self.responses.resends.allow(to, op, request.value_bytes(), now) {
+        let burst = self.config.limits.resends_burst;
+        if !self.can_ping(to) || self.responses.resends.allow(to, op, request.value_bytes(), burst, now) {
             return self.send(to, request);
         }
         self.fact(Fact::ResendWithheld);

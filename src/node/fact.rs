@@ -60,9 +60,9 @@ facts! {
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
     /// discard the data.
     SweptReturned = "swept_returned",
-/// A transfer dropped stale data because a source proved that the key had been deleted and swept.
-SweptDropped = "swept_dropped",
-    /// A node refused a write from a former member, because a sweep had proceeded without that member.
+    /// A transfer dropped stale data because a source proved that the key had been deleted and swept.
+    SweptDropped = "swept_dropped",
+    /// A node refused a write because a sweep may have proceeded without it.
     LeftOutRefused = "left_out_refused",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",

@@ -328,7 +328,7 @@ impl Hints {
         let allowance = self.allowances.get(&target).copied().unwrap_or_default();
         let mut in_flight = self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
         while skips > 0
-            && allowance.admits(in_flight)
+            && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target)
         {
             let Some(to) = heirs(target, &key, placement, ctx) else {

@@ -77,6 +77,13 @@ pub fn adopt(
         Adopted::News => {}
     }
     at.coordinator.outdated_until = Instant::ZERO;
+    let is_member =
+        |placement: Option<&Placement>| placement.and_then(|it| it.member(shared.identity.node)).is_some();
+    if cluster.layout().version > 1 && !is_member(before.as_ref()) && is_member(cluster.placement()) {
+        at.replica.numbering.admit(cluster.layout());
+        at.repair.sweep.doubt_series();
+        cluster.gossip_round(&mut shared.rng, env.out);
+    }
     if let Some(before) = before {
         at.relocate(&before, &mut shared.context(cluster.view(), cluster.placement(), env));
     }

@@ -90,12 +90,18 @@ pub fn on_gossip(
     }
     cluster.witness.hear(from, sender.generation, testimony);
     if cluster.view().is_told_of(gossip) {
-        at.replica.numbering.confirm_by_gossip(from);
+        at.replica.numbering.confirm_by_gossip(from, gossip.layout);
     }
     cluster.on_gossip(sender, gossip, &mut shared.rng, env);
     at.replica.numbering.note_sweep(gossip.sender.standing.sweep);
+    let was_newcomer = at.replica.numbering.is_newcomer();
     if !at.replica.numbering.is_current() {
         begin_due_series(shared, cluster, at, env)?;
+    }
+    if was_newcomer {
+        let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+        at.replica.numbering.look_around(ctx);
+        at.repair.rebuild.round(&mut at.replica, ctx);
     }
     Ok(())
 }

@@ -77,6 +77,12 @@ chosen_limits! {
     refetch_memory: usize = 256 << 20, 67_108_864 to u32::MAX;
     /// Milliseconds for which a block must stay unreadable before a repair may replace it.
     read_errors_millis: u64 = 60_000, 0 to 3_600_000;
+    /// Late requests that a node may resend to one peer in a burst, without evidence that their frames were lost.
+    resends_burst: u64 = 16, 0 to 1_024;
+    /// Bytes of hints, repairs or pages that may be in flight to a peer even if its link is slow.
+    in_flight_bytes: usize = 32 << 10, 512 to 1 << 20;
+    /// Keys that may wait to be sent to a peer that lacks them. A later comparison finds the rest.
+    repairs_waiting: usize = 4_096, 128 to 1 << 20;
 }
 
 /// Returns all the limits that are set independently on each node.

@@ -113,7 +113,8 @@ impl Mechanisms {
             Message::Ping(op) => ctx.send(from, Message::Pong(op)),
             Message::Pong(op) => repair.on_pong(from, op, replica, ctx),
             Message::Stopping => ctx.note_stopping(from, sender.generation),
-            Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
+            Message::Exchange(exchange) => repair.on_exchange(sender, None, *exchange, replica, ctx),
+            Message::Tagged(tag, exchange) => repair.on_exchange(sender, Some(tag), *exchange, replica, ctx),
             Message::Gossip(_)
             | Message::Attested(..)
             | Message::Notices(_)

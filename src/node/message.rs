@@ -27,6 +27,8 @@ use crate::ring::history::History;
 pub const NO_REPLY: OpId = OpId(0);
 /// The protocol version that introduced [`Message::Ping`].
 pub const PINGS_SINCE: u8 = 22;
+/// The protocol version that introduced [`Message::Tagged`].
+pub const TAGS_SINCE: u8 = 23;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.
@@ -125,6 +127,8 @@ pub enum Message {
     /// "Reply at once." The reply shows that the sender's earlier frames are no longer queued.
     Ping(OpId),
     Pong(OpId),
+    /// A request whose reply must carry the same tag, or that reply. Tags expose replies to earlier requests.
+    Tagged(OpId, Box<Exchange>),
 }
 
 /// The data that one node holds for a key.
@@ -145,8 +149,16 @@ const _: () = assert!(size_of::<Message>() <= 64, "messages are moved by value, 
 impl Message {
     /// Returns a message that is part of a Merkle comparison or refetch.
     pub fn exchange(exchange: Exchange) -> Message {
+        Message::tagged(None, exchange)
+    }
+
+    /// Like [`Message::exchange`], with an optional tag.
+    pub fn tagged(tag: Option<OpId>, exchange: Exchange) -> Message {
         debug_assert!(exchange.is_valid(), "an exchange must be valid, or the peer will reject it");
-        Message::Exchange(Box::new(exchange))
+        match tag {
+            Some(tag) => Message::Tagged(tag, Box::new(exchange)),
+            None => Message::Exchange(Box::new(exchange)),
+        }
     }
 
     /// Returns the protocol version that introduced this kind of message, or `None` if the message is older than
@@ -156,6 +168,7 @@ impl Message {
             Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
             Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
             Message::Ping(_) | Message::Pong(_) => Some(PINGS_SINCE),
+            Message::Tagged(..) => Some(TAGS_SINCE),
             Message::Exchange(page) => {
                 matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
                     .then_some(FLOORS_SINCE)
@@ -197,7 +210,8 @@ impl Message {
             | Message::Notices(_)
             | Message::Layouts(_)
             | Message::Decision(_)
-            | Message::Exchange(_) => return None,
+            | Message::Exchange(_)
+            | Message::Tagged(..) => return None,
         };
         Some(op)
     }
@@ -263,7 +277,7 @@ impl Message {
             Message::Fetched { held: Held::Siblings(siblings) | Held::Hints(siblings), .. } => {
                 siblings.is_valid()
             }
-            Message::Exchange(exchange) => exchange.is_valid(),
+            Message::Exchange(exchange) | Message::Tagged(_, exchange) => exchange.is_valid(),
             Message::List { range, .. } => range.is_valid(),
             Message::Listed { page, .. } => page.as_ref().is_none_or(|page| page.is_valid()),
             Message::Stored { beside, .. } | Message::Hinted { beside, .. } => {

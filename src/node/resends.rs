@@ -14,8 +14,6 @@ use crate::base::time::{Duration, Instant};
 const COST: Duration = Duration::from_millis(250);
 /// A request counts as one more resend for each multiple of this size, in bytes.
 const LARGE: usize = 4 << 10;
-/// The number of resends that a full budget allows.
-const BURST: u64 = 16;
 const PING_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -45,14 +43,15 @@ impl Resends {
         }
     }
 
-    /// Returns whether a request with `bytes` of values may be resent, and charges the budget if necessary.
-    pub fn allow(&mut self, node: NodeId, op: OpId, bytes: usize, now: Instant) -> bool {
+    /// Returns whether a request with `bytes` of values may be resent, and charges the budget if necessary. A full
+    /// budget allows `burst` resends.
+    pub fn allow(&mut self, node: NodeId, op: OpId, bytes: usize, burst: u64, now: Instant) -> bool {
         let recipient = self.recipients.entry(node).or_default();
         if recipient.answered > Some(op) {
             self.unlimited = Some(op);
             return true;
         }
-        let has_budget = recipient.recovered.since(now) < COST.saturating_mul(BURST);
+        let has_budget = recipient.recovered.since(now) < COST.saturating_mul(burst);
         if has_budget {
             recipient.recovered =
                 recipient.recovered.max(now) + COST.saturating_mul(1 + (bytes / LARGE) as u64);
@@ -81,7 +80,7 @@ mod tests {
 
     fn allowed(resends: &mut Resends, bytes: usize, second: u64) -> usize {
         let now = Instant::ZERO + Duration::from_secs(second);
-        (0..99).filter(|_| resends.allow(NODE, OpId(7), bytes, now)).count()
+        (0..99).filter(|_| resends.allow(NODE, OpId(7), bytes, 16, now)).count()
     }
 
     #[test]
@@ -89,7 +88,7 @@ mod tests {
         let mut resends = Resends::default();
         assert_eq!([0, 0, 1, 100].map(|second| allowed(&mut resends, 0, second)), [16, 0, 4, 16]);
         assert_eq!(allowed(&mut resends, LARGE, 200), 8);
-        assert!(resends.allow(NodeId(3), OpId(7), 1 << 20, Instant::ZERO));
+        assert!(resends.allow(NodeId(3), OpId(7), 1 << 20, 16, Instant::ZERO));
     }
 
     #[test]

@@ -6,14 +6,12 @@
 use crate::base::limits::BATCH_BYTES;
 use crate::base::time::Duration;
 
-/// The initial and smallest allowance, in bytes.
-pub const LEAST: usize = 32 << 10;
 /// Data counts as prompt if its queueing delay is at most the request timeout divided by this number.
 const PROMPT: u64 = 8;
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub struct Allowance {
-    /// The number of bytes beyond [`LEAST`].
+    /// The number of bytes beyond the configured minimum.
     extra: usize,
     /// The shortest round trip so far, which reflects distance rather than queueing.
     fastest: Option<Duration>,
@@ -21,12 +19,12 @@ pub struct Allowance {
 
 impl Allowance {
     /// Returns whether another value, of any size, may follow the bytes that are `in_flight`.
-    pub fn admits(self, in_flight: usize) -> bool {
-        in_flight < self.bytes()
+    pub fn admits(self, in_flight: usize, least: usize) -> bool {
+        in_flight < self.bytes(least)
     }
 
-    pub fn bytes(self) -> usize {
-        LEAST + self.extra
+    pub fn bytes(self, least: usize) -> usize {
+        least + self.extra
     }
 
     /// Records how long it took until `bytes` were confirmed. The allowance changes by half in each round trip.
@@ -49,7 +47,7 @@ mod tests {
         let steps = [(200, 30, 100), (800, 40, 500), (400, 41, 300), (999, 41, 0), (1 << 30, 0, BATCH_BYTES)];
         for (bytes, took, extra) in steps {
             allowance.note(bytes, Duration(took), Duration(80));
-            assert!(allowance.admits(LEAST + extra - 1) && !allowance.admits(LEAST + extra), "{extra}");
+            assert!(allowance.admits(6 + extra, 7) && !allowance.admits(7 + extra, 7), "{extra}");
         }
     }
 }

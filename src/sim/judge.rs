@@ -13,6 +13,7 @@
 //!   A layout that declares a member lost also gives up the writes that only this member holds ([`abandoned`]).
 //! - The record of [`changes`] shows whether the data is in place when a layout change ends, and what it cost to move.
 //!   The [`footprint`] shows whether the nodes need ever more space.
+//! - The judge counts the votes behind all [`decisions`], and checks that late [`forwards`] have no effect.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
@@ -27,8 +28,10 @@ pub mod chain;
 pub mod changes;
 pub mod check;
 pub mod cost;
+pub mod decisions;
 pub mod expect;
 pub mod footprint;
+pub mod forwards;
 pub mod ghost;
 pub mod hint_ledger;
 pub mod history;
@@ -60,7 +63,9 @@ use crate::sim::judge::chain::Chains;
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::cost::ChangeCost;
+use crate::sim::judge::decisions::Decisions;
 use crate::sim::judge::footprint::Footprint;
+use crate::sim::judge::forwards::{Forwarded, Forwards};
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
@@ -77,7 +82,7 @@ use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::{Host, host_of};
-use crate::sim::world::observation::Observation;
+use crate::sim::world::observation::{ForwardStage, Observation};
 use crate::sim::world::operation::{End, Operation};
 use crate::storage::Position;
 
@@ -92,6 +97,8 @@ pub struct Judge {
     hint_ledger: HintLedger,
     vote_ledger: VoteLedger,
     chains: Chains,
+    decisions: Decisions,
+    forwards: Forwards,
     adoptions: Adoptions,
     abandoned: Abandoned,
     changes: Changes,
@@ -117,6 +124,8 @@ impl Judge {
             hint_ledger: HintLedger::new(hosts),
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
+            decisions: Decisions::default(),
+            forwards: Forwards::default(),
             adoptions: Adoptions::new(hosts),
             abandoned: Abandoned::default(),
             changes: Changes::default(),
@@ -248,9 +257,16 @@ impl Judge {
                 &Observation::Reported { host, to, op, dot } => {
                     let coordinator = self.coordinator(world, host, Some(dot));
                     self.adoptions.note_report((to, op, dot), coordinator);
+                    self.violations.extend(self.forwards.check((op, to, host), now));
+                }
+                &Observation::Forwarding { op, from, to, stage } => {
+                    self.forwarding(world, (op, from, to), stage);
                 }
                 Observation::Adopted { host } => self.adopted(world, *host),
-                &Observation::VotedOnLayout { host, next, ballot } => {
+                &Observation::VotedOnLayout { host, next, ballot, has_accepted } => {
+                    if has_accepted {
+                        self.decisions.note_vote(host, next, ballot);
+                    }
                     self.violations.extend(adoptions::check_vote(world, host, next, ballot));
                 }
                 &Observation::Copied { to, bytes } => self.changes.note_sent(world, to, bytes),
@@ -259,13 +275,7 @@ impl Judge {
                 | Observation::Reached { .. }
                 | Observation::OrderDue { .. }
                 | Observation::Relays { .. } => {}
-                Observation::Replaced { host } => {
-                    let lost = self.ghost.lost(world, None);
-                    let forgets = !lost.versions.is_empty();
-                    self.ghost.note(Harm { at: now, node: *host, forgets }, lost);
-                    self.ghost.note_bad_disk(*host);
-                    self.ghost.replaced += 1;
-                }
+                Observation::Replaced { host } => self.replaced(world, *host),
                 Observation::RewriteStarted { host } => self.rewriting(world, *host),
                 Observation::OldCopyNoticed { host } => self.noticed(*host, now),
                 Observation::Reborn { host } => self.ghost.note_reborn(*host, now, world.history()),
@@ -279,6 +289,25 @@ impl Judge {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
+        }
+    }
+
+    fn replaced(&mut self, world: &World, host: usize) {
+        let lost = self.ghost.lost(world, None);
+        let forgets = !lost.versions.is_empty();
+        self.ghost.note(Harm { at: world.now(), node: host, forgets }, lost);
+        self.ghost.note_bad_disk(host);
+        self.ghost.replaced += 1;
+    }
+
+    fn forwarding(&mut self, world: &World, write: Forwarded, stage: ForwardStage) {
+        let Some(clock_error) = world.scenario().clients.first().and_then(|plan| plan.clock_error) else {
+            return;
+        };
+        match stage {
+            ForwardStage::Sent { timeout } => self.forwards.sent(write, world.now(), timeout, clock_error),
+            ForwardStage::Arrived => self.forwards.arrived(write, world.now()),
+            ForwardStage::Questioned => self.forwards.questioned(write, world.now()),
         }
     }
 
@@ -364,6 +393,11 @@ impl Judge {
         if is_orderly && is_intact(host) {
             self.violations.extend(self.adoptions.check_order(host, placement, now));
         }
+        if let Some(current) =
+            placement.filter(|_| is_orderly).and_then(|it| self.adoptions.before_new(it.id()))
+        {
+            self.violations.extend(self.decisions.check_layout(current, now));
+        }
         let conflict = self.adoptions.note(host, placement, now);
         // Consensus fails if a voter silently forgets its vote.
         self.violations.extend(conflict.filter(|_| !self.ghost.forgets()));
@@ -413,7 +447,9 @@ impl Judge {
             .filter(|&other| !world.is_replaced(other))
             .filter_map(host_of)
             .filter(|&other| other < world.hosts().len());
-        self.membership.heard(host, &down.collect(), world);
+        let down: BTreeSet<usize> = down.collect();
+        self.violations.extend(self.membership.check_served(host, &down, world));
+        self.membership.heard(host, &down, world);
     }
 
     fn closed(&mut self, world: &World, host: usize) {
@@ -445,6 +481,12 @@ impl Judge {
             self.vote_ledger.excuse_unless(host, |key, _| !deleted.contains(key));
         }
         self.vote_ledger.answered(host, question, answer, now);
+        if let (Some((key, RegisterAsk::Promise(ballot))), RegisterAnswer::Holds { .. }) =
+            (self.vote_ledger.question(question), answer)
+            && self.has_intact_disks()
+        {
+            self.violations.extend(self.decisions.check_promise(world, host, key, *ballot));
+        }
         // A node running on an old copy of its disk may discover its data loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
         if node.is_some_and(Core::has_unlisted_disk) {
@@ -460,6 +502,7 @@ impl Judge {
         self.adversary.note_write(world, operation, dot, durable + hints);
         if let Some(value) = operation.put().filter(|_| self.has_seen_proposal(world, index)) {
             self.chains.acknowledged(&operation.key, dot, value, now);
+            self.check_majorities(world, operation, dot);
         }
         self.ghost.note_acknowledged(index, dot, durable, world.history());
         if !operation.is_strong && world.scenario().changes_layout() {
@@ -483,6 +526,19 @@ impl Judge {
         // Once a replica has forgotten its votes, an older state with a higher ballot can replace this write.
         if !(operation.is_strong && self.ghost.has_forgotten(&operation.key)) {
             self.audit.promise(lasting);
+        }
+    }
+
+    /// Returns whether the judge is following the disks and no fault has destroyed any data.
+    fn has_intact_disks(&self) -> bool {
+        !self.stable.is_stopped() && self.ghost.is_quiet()
+    }
+
+    fn check_majorities(&mut self, world: &World, write: &Operation, dot: Dot) {
+        let proposer =
+            self.coordinator(world, write.node as usize - 1, Some(dot)).filter(|_| self.has_intact_disks());
+        if let Some(placement) = proposer.and_then(|by| self.adoptions.placement_since(by, write.start)) {
+            self.violations.extend(decisions::check_change(world, write, dot, placement, &mut self.stable));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Combines the planted bugs into one copy of the repository, in which an environment variable selects the active bug.
 //! The whole catalogue then needs a single build instead of one per patch.
 //!
-//!     combine-mutants TREE [NAME...]      writes the combined tree and lists each bug's number and name
+//!     combine-mutants TREE [NAME...]      writes the combined tree and lists each bug's number, name and functions
 //!
 //! In the combined tree, each patched function contains its original body plus one variant for each patch that modifies
 //! it. A patch that changes anything other than function bodies is assigned the number 0 and must be built separately.
@@ -30,26 +30,25 @@ const MARK: &str = "crate::base::mutant::mark();";
 
 /// The bodies of all functions in a file, and the text around them.
 struct Functions {
-    bodies: Vec<Range<usize>>,
+    bodies: Vec<Body>,
     around: String,
 }
 
-struct Finder(Vec<Range<usize>>);
+struct Body {
+    range: Range<usize>,
+    /// Whether the function returns `impl Iterator`. Each variant then has its own type, and must be collected.
+    is_iterator: bool,
+}
+
+struct Finder(Vec<Body>);
 
 impl Finder {
-    /// Adds a function body. Skips `const` functions, which cannot check which bug is active, and functions that return
-    /// `impl Trait`, whose original and patched bodies would return different types.
+    /// Adds a function body. Skips `const` functions, which cannot check which bug is active.
     fn add(&mut self, signature: &syn::Signature, body: &syn::Block) {
-        struct HasImpl(bool);
-        impl<'ast> Visit<'ast> for HasImpl {
-            fn visit_type_impl_trait(&mut self, _: &'ast syn::TypeImplTrait) {
-                self.0 = true;
-            }
-        }
-        let mut found = HasImpl(signature.constness.is_some());
-        found.visit_return_type(&signature.output);
-        if !found.0 {
-            self.0.push(body.span().byte_range());
+        let output = signature.output.span().source_text().unwrap_or_default();
+        let is_iterator = output.starts_with("-> impl Iterator");
+        if signature.constness.is_none() && (is_iterator || !output.contains("impl ")) {
+            self.0.push(Body { range: body.span().byte_range(), is_iterator });
         }
     }
 }
@@ -75,7 +74,7 @@ fn functions(text: &str) -> Option<Functions> {
     let mut finder = Finder(Vec::new());
     finder.visit_file(&syn::parse_file(text).ok()?);
     let (mut around, mut from) = (String::new(), 0);
-    for body in &finder.0 {
+    for Body { range: body, .. } in &finder.0 {
         around.push_str(&text[from..body.start]);
         around.push_str("{}");
         from = body.end;
@@ -169,8 +168,9 @@ fn changes(root: &Path, patch: &str) -> Option<Vec<(String, usize, String)>> {
             return None;
         }
         for (at, (was, is)) in before.bodies.into_iter().zip(after.bodies).enumerate() {
-            if old[was.clone()] != new[is.clone()] {
-                changes.push((file.clone(), at, marked(&old[was], &new[is])));
+            let (was, is) = (&old[was.range], &new[is.range]);
+            if was != is {
+                changes.push((file.clone(), at, marked(was, is)));
             }
         }
     }
@@ -186,7 +186,8 @@ fn main() {
     for (at, name) in names.iter().enumerate() {
         let patch = fs::read_to_string(root.join(format!("tests/mutants/{name}.patch")));
         let changes = changes(root, &patch.expect("the named patch exists"));
-        println!("{}\t{name}", if changes.is_some() { at + 1 } else { 0 });
+        let patched: Vec<_> = changes.iter().flatten().map(|(file, at, _)| format!("{file}:{at}")).collect();
+        println!("{}\t{name}\t{}", if changes.is_some() { at + 1 } else { 0 }, patched.join(","));
         for (file, function, body) in changes.into_iter().flatten() {
             bodies.entry(file).or_default().entry(function).or_default().push((at + 1, body));
         }
@@ -201,13 +202,17 @@ fn main() {
         let mut text = fs::read_to_string(root.join(file)).expect("a readable file");
         let functions = functions(&text).expect("the tree compiles");
         for (&at, mutants) in changed.iter().rev() {
-            let range = functions.bodies[at].clone();
+            let Body { range, is_iterator } = &functions.bodies[at];
+            let (collect, iterate) =
+                if *is_iterator { (".collect::<std::vec::Vec<_>>()", ".into_iter()") } else { ("", "") };
             let chain: String = mutants
                 .iter()
-                .map(|(number, body)| format!("if crate::base::mutant::on({number}) {body} else "))
+                .map(|(number, body)| {
+                    format!("if crate::base::mutant::on({number}) {{ ({body}){collect} }} else ")
+                })
                 .collect();
-            let body = format!("{{ {chain}{} }}", &text[range.clone()]);
-            text.replace_range(range, &body);
+            let body = format!("{{ ({chain}{{ ({}){collect} }}){iterate} }}", &text[range.clone()]);
+            text.replace_range(range.clone(), &body);
         }
         Some(text)
     });

@@ -5,14 +5,19 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The source code of the module that selects the active mutation. If `KVSIM_REACHED` names a file, the module also
-/// records in that file which threads reach each mutation.
+/// The source code of the module that activates the mutations listed in `KVSIM_MUTANT`, separated by commas. If
+/// `KVSIM_REACHED` names a file, the module also records in that file which threads reach each mutation.
 const SWITCH: &str = "//! The active change.
 
 use std::sync::LazyLock;
 
-static CHOSEN: LazyLock<u32> = LazyLock::new(|| {
-    std::env::var(\"KVSIM_MUTANT\").ok().and_then(|number| number.parse().ok()).unwrap_or(0)
+static CHOSEN: LazyLock<std::vec::Vec<bool>> = LazyLock::new(|| {
+    let mut chosen = std::vec::Vec::new();
+    for number in std::env::var(\"KVSIM_MUTANT\").unwrap_or_default().split(',').flat_map(str::parse::<usize>) {
+        chosen.resize(chosen.len().max(number + 1), false);
+        chosen[number] = true;
+    }
+    chosen
 });
 
 static REACHED: LazyLock<Option<std::fs::File>> = LazyLock::new(|| {
@@ -24,7 +29,7 @@ pub fn on(number: u32) -> bool {
     if let Some(file) = &*REACHED {
         note(number, file);
     }
-    *CHOSEN == number
+    CHOSEN.get(number as usize) == Some(&true)
 }
 
 #[cold]

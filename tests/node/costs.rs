@@ -165,6 +165,7 @@ fn is_of_an_operation(message: &Message) -> bool {
         Message::Gossip(_)
             | Message::Attested(..)
             | Message::Exchange(_)
+            | Message::Tagged(..)
             | Message::LayoutWanted
             | Message::Layouts(_)
     )

@@ -14,6 +14,7 @@ use kvsim::node::wire::Sender;
 use kvsim::quorum::ballot::{self, Ballot};
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
+use kvsim::real::host::report::Outage;
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -106,6 +107,21 @@ fn a_dead_member_leaves_its_slots_short_of_copies_until_they_have_moved() {
     (1..=3).for_each(|node| table.release_syncs(node, Ok(())));
     table.advance(Duration::from_secs(4));
     assert_eq!(status(&table).0["slots_short"], 0);
+}
+
+#[test]
+fn the_metrics_count_the_slots_that_stand_ins_cannot_serve() {
+    let mut table = Table::new(5);
+    for dead in 1..=3 {
+        table.crash(dead);
+        table.advance(A_WHILE);
+        let look = table.nodes[&5].look();
+        let missing = |slot| look.replicas_of(Slot(slot)).iter().filter(|node| node.0 <= dead).count();
+        let [without_majority, unreadable] =
+            [2, 3].map(|least| (0..SLOTS).filter(|&slot| missing(slot) >= least).count());
+        assert_eq!(Outage::of(look), Outage { unreadable, without_majority });
+        assert_eq!((without_majority > 0, unreadable > 0), (dead > 1, dead > 2));
+    }
 }
 
 /// Returns the error with which node 1 refuses a change.

@@ -66,6 +66,20 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
 }
 
 #[test]
+fn a_node_of_the_previous_version_takes_part_in_a_sweep_without_receiving_tags() {
+    let mut table = table();
+    table.old_builds.insert(3);
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    table.advance(Duration::from_secs(30));
+    assert!(storing(&mut table, "key").is_empty());
+    let is_request = |message: &Message| matches!(message, Message::Tagged(_, it) if it.needs_trees());
+    let recipients: Vec<u64> =
+        table.delivered.iter().filter(|sent| is_request(&sent.2)).map(|sent| sent.1).collect();
+    assert!(!recipients.is_empty() && !recipients.contains(&3), "{recipients:?}");
+}
+
+#[test]
 fn a_quiet_node_frees_the_space_of_deleted_values() {
     let mut table = Table::with(3, |config| {
         (config.storage.memtable_bytes, config.scrub_every) = (200_000, Duration::from_secs(1));

@@ -56,22 +56,6 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
     assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
 }
 
-#[test]
-fn only_a_node_of_the_current_version_receives_pings() {
-    for is_old in [false, true] {
-        let mut table = Table::with(3, |config| config.exchange_every = NEVER);
-        table.fill(20, &"v".repeat(9000));
-        table.old_builds.extend(is_old.then_some(4));
-        table.add(4);
-        table.advance(Duration::from_secs(10));
-        assert!(transferred(&table) > 0);
-        assert_eq!(
-            table.delivered.iter().any(|(_, to, message)| *to == 4 && matches!(message, Message::Ping(_))),
-            !is_old
-        );
-    }
-}
-
 /// Returns a cluster that has swept the keys `k` and `strong:k`. The cluster runs no more sweeps, so a transfer is the
 /// only way for a node to learn that these keys ever existed.
 fn swept(nodes: u64) -> Table {

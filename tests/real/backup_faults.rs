@@ -5,6 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Output};
 
+use kvsim::real::host::folder;
 use serde_json::json;
 
 use crate::backup::{back_up, restore, run, text};
@@ -74,6 +75,23 @@ fn bulk(bytes: &[u8]) -> Vec<u8> {
 
 fn description(node: &Node) -> Vec<u8> {
     bulk(node.connect().insist(&["KV.BACKUP"]).bytes())
+}
+
+/// A symbolic link to itself causes an error that, unlike a missing permission, also affects root.
+#[test]
+fn the_tools_do_not_take_an_unreadable_entry_for_a_missing_one() {
+    let scratch = Scratch::new();
+    let mut node = alone(&scratch);
+    let backup = scratch.0.join("backup");
+    back_up(&node, &backup);
+    node.kill();
+    for entry in [folder::of_member(&backup, 1), node.data().join("lock")] {
+        let _absent = fs::remove_file(&entry);
+        symlink(&entry, &entry).expect("the directory is writable");
+        assert_fails(&verify(entry.parent().expect("a directory")), "symbolic links");
+    }
+    fs::remove_dir_all(node.data()).expect("the directory exists");
+    assert_fails(&restore(&node, &backup), "symbolic links");
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn the_pods_have_a_valid_configuration_and_respond_to_probes() {
     for pod in ["kvnode-0", "kvnode-4"] {
         let variables = list(&container["env"]).iter().map(|variable| {
             let value = match variable.as_mapping_get("value") {
-                Some(value) => text(value).replace("$(POD)", pod),
+                Some(value) => text(value).replace("$(POD)", pod).replace("$(NAMESPACE)", &"n".repeat(63)),
                 None if variable["name"].as_str() == Some("POD") => pod.to_owned(),
                 None => "5e".repeat(32),
             };

@@ -15,11 +15,8 @@ use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::replica::Replica;
-use crate::repair::allowance::{self, Allowance};
+use crate::repair::allowance::Allowance;
 use crate::ring::token::slot_of;
-
-/// The number of keys that can wait for one peer. A later comparison finds any others again.
-const WAITING_MAX: usize = 4096;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Deliveries(BTreeMap<NodeId, Delivery>);
@@ -40,7 +37,9 @@ impl Deliveries {
     /// Sends the siblings of `keys` to a peer, now or as soon as there is room.
     pub fn add(&mut self, to: NodeId, keys: Vec<Bytes>, replica: &mut Replica, ctx: &mut Context) {
         let delivery = self.0.entry(to).or_default();
-        delivery.waiting.extend(keys.into_iter().take(WAITING_MAX - delivery.waiting.len()));
+        delivery.waiting.extend(
+            keys.into_iter().take(ctx.config.limits.repairs_waiting.saturating_sub(delivery.waiting.len())),
+        );
         delivery.send(to, replica, ctx);
     }
 
@@ -70,14 +69,14 @@ impl Deliveries {
 impl Delivery {
     fn send(&mut self, to: NodeId, replica: &mut Replica, ctx: &mut Context) {
         let (before, mut sent) = (self.pings.iter().fold(self.unpinged, |sum, ping| sum + ping.2), 0);
-        let is_paced = ctx.can_ping(to);
-        while (if is_paced { self.allowance.admits(before + sent) } else { sent < BATCH_BYTES })
+        let (is_paced, least) = (ctx.can_ping(to), ctx.config.limits.in_flight_bytes);
+        while (if is_paced { self.allowance.admits(before + sent, least) } else { sent < BATCH_BYTES })
             && let Some(key) = self.waiting.pop_first()
         {
             let bytes = deliver(to, key, replica, ctx).unwrap_or(0);
             sent += bytes;
             self.unpinged += if is_paced { bytes } else { 0 };
-            if self.unpinged >= allowance::LEAST / 2 {
+            if self.unpinged >= least / 2 {
                 self.pings.push_back((ctx.ping(to), ctx.now.mono, core::mem::take(&mut self.unpinged)));
             }
         }
@@ -128,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_delivery_waits_for_a_pong_even_if_the_first_pings_are_lost() {
-        let (mut bench, mut deliveries) = begun(allowance::LEAST / 2, PINGS_SINCE);
+        let (mut bench, mut deliveries) = begun(16 << 10, PINGS_SINCE);
         assert_eq!(values(&mut bench), 2);
         bench.act(|_, ctx| deliveries.round(ctx));
         let [(PEER, Message::Ping(op))] = bench.sent()[..] else { panic!("expected a ping") };

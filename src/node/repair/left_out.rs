@@ -10,21 +10,25 @@
 //!   drop a retry of the same request too. Before the record goes, it shows whether a retry has been overwritten.
 //! - No replica may merge such a write. Its clock would remove the data that it replaces, the floor would remove the
 //!   write itself, and nothing would remain.
+//!
+//! A sweep also leaves out a member's proposal for a register if the proposal exists only in a late frame.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use crate::base::id::NodeId;
-use crate::causal::siblings::Siblings;
+use crate::causal::siblings::{Siblings, Version};
 use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::replica::store::Store;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+use crate::repair::exchange::Exchange;
+use crate::ring::token::slot_of;
 
-/// Returns the message as this node should handle it, or replies with a refusal and returns `None`. `sweep` is this
-/// node's progress.
+/// Returns the message as this node should handle it, or `None` if the node refuses it. `sweep` is this node's
+/// progress.
 pub fn screen(
     from: NodeId,
     mut message: Message,
@@ -32,6 +36,17 @@ pub fn screen(
     store: &mut Store,
     ctx: &mut Context,
 ) -> Option<Message> {
+    if let Message::Register { key, ask, .. } = &message
+        && is_overtaken_proposal(key, ask, sweep, store, ctx)
+    {
+        ctx.fact(Fact::LeftOutRefused);
+        // If a replica has the value, this node gets it from there, and accepts the proposal when it is resent.
+        let (slot, me) = (slot_of(key), ctx.me());
+        for &node in ctx.placement?.replicas(slot).iter().filter(|&&node| node != me) {
+            ctx.send(node, Message::exchange(Exchange::Want { slot, keys: [key.clone()].into() }));
+        }
+        return None;
+    }
     let is_write = matches!(message, Message::Store { .. } | Message::Hint { .. } | Message::Register { .. });
     if !is_write || from == ctx.me() || ctx.placement.is_none_or(|placement| placement.member(from).is_some())
     {
@@ -64,6 +79,24 @@ pub fn screen(
         Arc::make_mut(siblings).forget_requests(from, sweep.compared);
     }
     Some(message)
+}
+
+/// Returns whether `ask` would give a register a value from a series that is being swept. If the frame is late, the
+/// comparison may have missed the value, and another replica's floor would delete it after a client has read it.
+fn is_overtaken_proposal(
+    key: &[u8],
+    ask: &RegisterAsk,
+    sweep: SweepProgress,
+    store: &mut Store,
+    ctx: &mut Context,
+) -> bool {
+    let RegisterAsk::Accept(state) = ask else { return false };
+    let is_in_sweep = |version: &Version| (sweep.known..sweep.delivered).contains(&version.dot.series());
+    state.versions().iter().any(|version| version.value.is_some() && is_in_sweep(version))
+        && ctx.placement.is_some_and(|placement| !placement.gains(ctx.me(), slot_of(key)))
+        && store.look_at(key, ctx.disk, |held| {
+            held.is_empty() || held.is_deleted() && held.ballot() < state.ballot()
+        }) != Ok(false)
 }
 
 /// Returns this replica's copy of a key, including its floor, if `news` lies entirely below that floor. The replica

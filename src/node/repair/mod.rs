@@ -46,7 +46,7 @@ use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::limits::Limits;
-use crate::node::message::Message;
+use crate::node::message::{Message, TAGS_SINCE};
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
 use crate::node::repair::merkle::MerkleRepair;
@@ -153,6 +153,7 @@ impl Repair {
     pub fn on_exchange(
         &mut self,
         sender: Sender,
+        tag: Option<OpId>,
         exchange: Exchange,
         replica: &mut Replica,
         ctx: &mut Context,
@@ -182,40 +183,59 @@ impl Repair {
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));
         let (sent, work) =
             (messages.first().and_then(Exchange::last_slot), actions.iter().map(Action::leaves).sum());
-        messages.into_iter().for_each(|message| ctx.send(from, Message::exchange(message)));
-        for action in actions {
-            match action {
-                Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
-                Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
-                Action::Send { keys, .. } => self.merkle.deliveries.add(from, keys, replica, ctx),
-                Action::Gather(part) => {
-                    if let Some(page) = self.refetched(from, part, &shared, replica, ctx) {
-                        self.sent_pages.send(from, page, replica, ctx);
-                    }
-                }
-                Action::Supply { pass, part, wanted } => {
-                    if let Some(page) = self.supply((from, pass), part, wanted, &shared, replica, ctx) {
-                        self.sent_pages.send(from, page, replica, ctx);
-                    }
-                }
-                Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
-                Action::Take(content, floor) if self.table.has_asked(from, &content.part) => {
-                    self.table.on_content(from, content, floor, ctx);
-                }
-                Action::Take(..) => ctx.fact(Fact::ContentIgnored),
-                Action::Agree { series, groups } => self.sweep.on_agreed(from, series, groups),
-                Action::Postpone(roots) => {
-                    if let Some(last) = sent {
-                        self.catch_up.postpone(from, last, roots, ctx.now.mono);
-                    }
-                }
-                Action::Proceed { last, is_strained } => {
-                    self.catch_up.proceed(from, last, is_strained, replica, ctx);
-                }
-            }
-        }
+        messages.into_iter().for_each(|message| ctx.send(from, Message::tagged(tag, message)));
+        actions.into_iter().for_each(|action| self.act((sender, tag), action, sent, &shared, replica, ctx));
         if let Some(last) = received {
             catch_up::invite(sender, last, work, replica, ctx);
+        }
+    }
+
+    /// Does the work that a message calls for. `sent` is the last slot whose leaves the reply has listed.
+    fn act(
+        &mut self,
+        (sender, tag): (Sender, Option<OpId>),
+        action: Action,
+        sent: Option<Slot>,
+        shared: &dyn Fn(Slot) -> bool,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
+        let from = sender.node;
+        let answers = |request: Option<OpId>| tag == request || sender.version < TAGS_SINCE;
+
+        match action {
+            Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
+            Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
+            Action::Send { keys, .. } => self.merkle.deliveries.add(from, keys, replica, ctx),
+            Action::Gather(part) => {
+                if let Some(page) = self.refetched(from, part, shared, replica, ctx) {
+                    self.sent_pages.send(from, tag, page, replica, ctx);
+                }
+            }
+            Action::Supply { pass, part, wanted } => {
+                if let Some(page) = self.supply((from, pass), part, wanted, shared, replica, ctx) {
+                    self.sent_pages.send(from, tag, page, replica, ctx);
+                }
+            }
+            Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
+            Action::Take(content, floor)
+                if answers(self.table.tag()) && self.table.has_asked(from, &content.part) =>
+            {
+                self.table.on_content(from, content, floor, ctx);
+            }
+            Action::Take(..) => ctx.fact(Fact::ContentIgnored),
+            Action::Agree { series, groups } if answers(self.sweep.tag()) => {
+                self.sweep.on_agreed(from, series, groups);
+            }
+            Action::Agree { .. } => {}
+            Action::Postpone(roots) => {
+                if let Some(last) = sent {
+                    self.catch_up.postpone(from, last, roots, ctx.now.mono);
+                }
+            }
+            Action::Proceed { last, is_strained } => {
+                self.catch_up.proceed(from, last, is_strained, replica, ctx);
+            }
         }
     }
 
@@ -372,7 +392,7 @@ mod tests {
         let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
         let (generation, layout) = (Generation::nth(1), bench.placement.id());
         let sender = Sender { node: NodeId(2), generation, layout, version: VERSION };
-        bench.act(|replica, ctx| repair.on_exchange(sender, question, replica, ctx));
+        bench.act(|replica, ctx| repair.on_exchange(sender, None, question, replica, ctx));
         let [(_, Message::Exchange(reply))] = &bench.sent()[..] else { panic!("expected one reply") };
         let Exchange::Content { content, .. } = &**reply else { panic!("{reply:?}") };
         let is_unknown = |slot| content.unknown.iter().any(|part| part.touches(Slot(slot)));
@@ -394,7 +414,7 @@ mod tests {
         };
         let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
         let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
-        bench.act(|replica, ctx| repair.on_exchange(sender, request, replica, ctx));
+        bench.act(|replica, ctx| repair.on_exchange(sender, None, request, replica, ctx));
         assert!(matches!(bench.sent()[..], [(NodeId(2), Message::Layouts(_))]));
     }
 
@@ -421,11 +441,11 @@ mod tests {
             bench.act(|replica, ctx| {
                 let position = replica.store.save(&key, Default::default(), &siblings, ctx.disk);
                 replica.note_numbered(dot, position.expect("the disk has space"));
-                (0..2).for_each(|_| repair.on_exchange(sender, request.clone(), replica, ctx));
+                (0..2).for_each(|_| repair.on_exchange(sender, None, request.clone(), replica, ctx));
             });
             assert_eq!(bench.sent(), [], "the reply to {request:?} must not precede the sync");
             assert_eq!(bench.sync().len(), waiting, "{request:?}");
-            bench.act(|replica, ctx| repair.on_exchange(sender, request.clone(), replica, ctx));
+            bench.act(|replica, ctx| repair.on_exchange(sender, None, request.clone(), replica, ctx));
             assert_eq!(bench.sent().len(), 1, "after the sync, {request:?} must be answered immediately");
         }
     }
@@ -445,7 +465,7 @@ mod tests {
         for node in (2..=5).map(NodeId) {
             let sender = Sender { node, generation, layout, version: VERSION };
             let want = Exchange::Want { slot: slot_of(&key), keys: alloc::vec![key.clone()] };
-            bench.act(|replica, ctx| repair.on_exchange(sender, want, replica, ctx));
+            bench.act(|replica, ctx| repair.on_exchange(sender, None, want, replica, ctx));
             let is_sent = !bench.sent().is_empty();
             assert_eq!(is_sent, bench.others(&key).contains(&node), "{node:?}");
         }

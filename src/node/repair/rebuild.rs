@@ -110,6 +110,8 @@ impl Rebuild {
         let why = match ctx.identity.loss() {
             Some(_) => Why::DiskLost,
             None if replica.is_whole(ctx) => return self.task = None,
+            // Until its series is confirmed, the node would coordinate writes in a series that no sweep reaches.
+            None if replica.numbering.is_newcomer() => return,
             None => Why::SlotsGained,
         };
         let (me, layouts) = (ctx.me(), (placement.id(), placement.history().versions().1));

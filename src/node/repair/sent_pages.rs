@@ -12,12 +12,9 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::ENTRY_OVERHEAD;
 use crate::node::replica::Replica;
-use crate::repair::allowance::{self, Allowance};
+use crate::repair::allowance::Allowance;
 use crate::repair::exchange::Exchange;
 use crate::repair::refetch::Part;
-
-/// The size in bytes from which a ping follows a page.
-const LARGE: usize = allowance::LEAST / 4;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SentPages(BTreeMap<NodeId, PageRecipient>);
@@ -48,14 +45,23 @@ impl SentPages {
         // A node requests the next page before it reads the ping.
         recipient.confirm(ctx);
         recipient.asked = Some(part.clone());
-        Some(recipient.allowance.bytes())
+        Some(recipient.allowance.bytes(ctx.config.limits.in_flight_bytes))
     }
 
-    pub fn send(&mut self, to: NodeId, page: Exchange, replica: &mut Replica, ctx: &mut Context) {
+    pub fn send(
+        &mut self,
+        to: NodeId,
+        tag: Option<OpId>,
+        page: Exchange,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
         let sizes = page.entries().iter().map(|(key, siblings)| key.len() + siblings.value_bytes());
         let bytes = sizes.map(|size| size + ENTRY_OVERHEAD).sum();
-        replica.send_page(to, page, ctx);
-        if let Some(recipient) = self.0.get_mut(&to).filter(|_| bytes >= LARGE) {
+        replica.send_page(to, tag, page, ctx);
+        if let Some(recipient) =
+            self.0.get_mut(&to).filter(|_| bytes >= ctx.config.limits.in_flight_bytes / 4)
+        {
             recipient.ping = Some((ctx.ping(to), ctx.now.mono, bytes));
         }
     }

@@ -35,12 +35,12 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::message::Message;
+
 use crate::node::repair::damage_age::DamageAge;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::swept::Absences;
@@ -69,6 +69,8 @@ pub struct TableRepair {
 
 #[derive(Clone, Debug, Hash)]
 struct TableRepairTask {
+    /// Distinguishes the pages from those for an earlier repair of the same range, which lack the writes since then.
+    tag: OpId,
     suspect: Suspect,
     /// The number of the layout that determines the replicas.
     layout: u64,
@@ -154,6 +156,11 @@ impl TableRepair {
     /// Abandons the repair in progress, because its sources belong to a cluster that this node has left.
     pub fn abandon(&mut self) {
         self.task = None;
+    }
+
+    /// Returns the tag of the repair in progress.
+    pub fn tag(&self) -> Option<OpId> {
+        self.task.as_ref().map(|job| job.tag)
     }
 
     /// Returns whether this repair has requested `part` from `node`.
@@ -266,13 +273,14 @@ fn relies_on_newcomers(suspect: &Suspect, me: NodeId, placement: &Placement) -> 
 impl TableRepairTask {
     /// Starts repairing a table. Returns `None` if this node is the only replica of an affected slot, because no other
     /// node has the lost data.
-    fn begin(suspect: Suspect, placement: &Placement, ctx: &Context) -> Option<TableRepairTask> {
+    fn begin(suspect: Suspect, placement: &Placement, ctx: &mut Context) -> Option<TableRepairTask> {
         let me = ctx.me();
         let parts = has_sources(&suspect, me, placement).then(|| parts(&suspect))?;
         let slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
         let replicas: BTreeSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
         Some(TableRepairTask {
+            tag: ctx.begin_question(),
             suspect,
             layout: placement.id().number(),
             oldest: placement.history().versions().1,
@@ -290,7 +298,7 @@ impl TableRepairTask {
 
     fn ask(&self, node: NodeId, ctx: &mut Context) {
         if let Some(part) = self.refetch.question(node) {
-            ctx.send(node, Message::exchange(Exchange::Refetch { layout: self.layout, part }));
+            ctx.send_tagged(node, self.tag, Exchange::Refetch { layout: self.layout, part });
         }
     }
 

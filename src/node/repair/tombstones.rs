@@ -41,7 +41,7 @@ use crate::member::view::ClusterView;
 use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::message::Message;
+
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, promises};
@@ -94,6 +94,8 @@ pub struct SweepWait {
 /// The comparison of this node's data with that of the other replicas.
 #[derive(Clone, Debug, Hash)]
 struct Comparison {
+    /// Distinguishes the replies from those to an earlier run, which may have compared data that it then lost.
+    tag: OpId,
     series: u32,
     layout: u64,
     /// For each replica, the groups of slots whose data may still differ (one bit per group).
@@ -165,6 +167,11 @@ impl Sweep {
         let is_empty = deleted(None, 1, replica, ctx).is_empty();
         replica.store.is_all_swept = is_empty && !replica.store.engine.is_damaged();
         (!is_empty).then_some(series + 1)
+    }
+
+    /// Withdraws the claim that this node is sure of its series.
+    pub fn doubt_series(&mut self) {
+        self.progress.numbered = 0;
     }
 
     /// Records that a new series has started. `first_op` is the ID of the next operation.
@@ -246,7 +253,7 @@ impl Sweep {
     fn compare(&mut self, series: u32, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
         let (me, layout) = (ctx.me(), placement.id().number());
         let (now, position) = (ctx.now.mono, replica.store.appended());
-        let comparison = self.comparison(series, placement, me, position);
+        let comparison = self.comparison(series, placement, position, ctx);
         if comparison.left.is_empty() {
             if comparison.position <= replica.store.engine.durable() {
                 self.progress.compared = series;
@@ -262,7 +269,7 @@ impl Sweep {
             let hashes = exchange::hashes(&replica.store.forest, *left, &placement.shared(node, me));
             *left = hashes.iter().fold(0, |groups, &(group, _)| groups | 1 << group);
             if *left > 0 {
-                ctx.send(node, Message::exchange(Exchange::Census { layout, series, hashes }));
+                ctx.send_tagged(node, comparison.tag, Exchange::Census { layout, series, hashes });
             }
             *left > 0
         });
@@ -273,30 +280,42 @@ impl Sweep {
         &mut self,
         series: u32,
         placement: &Placement,
-        me: NodeId,
         position: Position,
+        ctx: &mut Context,
     ) -> &mut Comparison {
         let layout = placement.id().number();
         self.comparison.take_if(|comparison| (comparison.series, comparison.layout) != (series, layout));
         self.comparison.get_or_insert_with(|| {
-            let left = placement.partners(me).map(|node| (node, u128::MAX)).collect();
-            Comparison { series, layout, left, asked: Instant::ZERO, position }
+            let left = placement.partners(ctx.me()).map(|node| (node, u128::MAX)).collect();
+            Comparison { tag: ctx.begin_question(), series, layout, left, asked: Instant::ZERO, position }
         })
     }
 
     /// Counts the groups that matched in a peer's comparison towards this node's own. If the peer coordinates a steady
     /// stream of writes to a key, its hashes arrive in step with those writes, but this node's hashes always arrive
     /// late.
-    pub fn on_matched(&mut self, from: NodeId, series: u32, groups: u128, replica: &Replica, ctx: &Context) {
+    pub fn on_matched(
+        &mut self,
+        from: NodeId,
+        series: u32,
+        groups: u128,
+        replica: &Replica,
+        ctx: &mut Context,
+    ) {
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
             return;
         };
         let is_due = series > self.progress.compared && series == self.progress.delivered;
         if is_due && is_whole(placement, replica, ctx) {
             let position = replica.store.appended();
-            self.comparison(series, placement, ctx.me(), position).position = position;
+            self.comparison(series, placement, position, ctx).position = position;
             self.on_agreed(from, series, groups);
         }
+    }
+
+    /// Returns the tag of the comparison in progress.
+    pub fn tag(&self) -> Option<OpId> {
+        self.comparison.as_ref().map(|comparison| comparison.tag)
     }
 
     /// Records that a replica has the same data as this node in the given groups of slots.
@@ -473,9 +492,7 @@ fn sweep_key(
     } else if is_deleted {
         return Ok(0);
     }
-    let mut engine_key = Vec::new();
-    keyspace::deleted_key(key, &mut engine_key);
-    replica.store.engine.put(&engine_key, None, ctx.disk)?;
+    replica.store.unindex_for_sweep(key, ctx.disk)?;
     Ok(rewritten)
 }
 

@@ -246,12 +246,12 @@ impl Replica {
 
     /// Sends a page of stored data. If the replica [withholds](Replica::withholds) one of the entries, the page waits
     /// for the disk. Pages are large and their requests are retried, so the page is dropped if another is waiting.
-    pub fn send_page(&mut self, to: NodeId, page: Exchange, ctx: &mut Context) {
+    pub fn send_page(&mut self, to: NodeId, tag: Option<OpId>, page: Exchange, ctx: &mut Context) {
         if !page.entries().iter().any(|(key, siblings)| self.withholds(key, siblings)) {
-            ctx.send(to, Message::exchange(page));
+            ctx.send(to, Message::tagged(tag, page));
         } else if self.waiting_page <= self.store.engine.durable() {
             self.waiting_page = self.store.appended();
-            self.reply_when_durable(self.waiting_page, to, Message::exchange(page));
+            self.reply_when_durable(self.waiting_page, to, Message::tagged(tag, page));
         }
     }
 

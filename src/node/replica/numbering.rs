@@ -25,6 +25,7 @@ use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
+use crate::ring::layout::LayoutId;
 
 /// The number of gossip rounds for which a cluster's founder waits to hear from an older cluster.
 const FOUNDING_ROUNDS: u64 = 32;
@@ -48,6 +49,8 @@ pub struct Numbering {
     confirmed_by: BTreeSet<NodeId>,
     /// The nodes in `confirmed_by` that have also sent gossip.
     heard_from: BTreeSet<NodeId>,
+    /// The layout that has just admitted this node; `None` once the node is sure of its series again.
+    admitted: Option<LayoutId>,
     /// Whether enough nodes have confirmed the current run to prove that the node's series has not been swept.
     is_current: bool,
     /// The time of the first call to [`Numbering::look_around`] that found a layout.
@@ -107,6 +110,7 @@ impl Numbering {
             epochs,
             confirmed_by: BTreeSet::new(),
             heard_from: BTreeSet::new(),
+            admitted: None,
             is_current: false,
             looks_since: None,
             interim_base,
@@ -141,14 +145,24 @@ impl Numbering {
     }
 
     /// Like [`Numbering::confirm`], but for a confirmation by gossip, which also carries the sender's current series.
-    pub fn confirm_by_gossip(&mut self, node: NodeId) {
+    /// `layout` is the sender's newest layout.
+    pub fn confirm_by_gossip(&mut self, node: NodeId, layout: LayoutId) {
         self.confirm(node);
-        self.heard_from.insert(node);
+        if !self.admitted.is_some_and(|admitted| admitted.is_newer_than(layout)) {
+            self.heard_from.insert(node);
+        }
+    }
+
+    /// Records that this node has become a member. Sweeps may have passed it by while it was waiting, so it needs the
+    /// series of a node that knows of the admission.
+    pub fn admit(&mut self, layout: LayoutId) {
+        (self.admitted, self.is_current) = (Some(layout), false);
+        self.heard_from.clear();
     }
 
     /// Determines whether this node can be sure that its series has not been swept. Every member must take part in a
     /// sweep, so this node needs to learn the current series only from a majority of the members, or from one member
-    /// that is certain of its own series. A member needs no confirmation during its first run, because no earlier copy
+    /// that is certain of its own series. A founder needs no confirmation during its first run, because no earlier copy
     /// of its disk exists. A node that is not yet a member does need confirmation: it may have learned of the cluster
     /// from a member that is running on an old copy of its disk.
     ///
@@ -163,15 +177,27 @@ impl Numbering {
         if members.len() == 1 && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
             return;
         }
+        // Newcomers must not vouch for each other, unless no earlier member is left.
+        let elders = placement.history().layouts()[0].members();
+        let has_elders = elders.iter().any(|elder| !placement.layout().is_lost(elder.node));
+        let members = if self.is_newcomer() && has_elders { elders } else { members };
         let progress = |node| ctx.view.standing(node).sweep;
         let is_known = |node| node == ctx.me() || self.heard_from.contains(&node) && progress(node).known > 0;
         let known = members.iter().filter(|member| is_known(member.node)).count();
         // Sweeps go on without a spare that is cut off, so its certainty proves nothing.
         let is_certain = |node| self.heard_from.contains(&node) && progress(node).numbered > 0;
-        let is_first = ctx.identity.generation.count == 1 && ctx.identity.is_known_to(placement.layout());
+        let is_first = ctx.identity.generation.count == 1
+            && self.admitted.is_none()
+            && ctx.identity.is_known_to(placement.layout());
         let is_enough = is_first || members.iter().any(|it| is_certain(it.node)) || 2 * known > members.len();
         self.is_current =
             is_enough && self.heard_from.iter().all(|&node| progress(node).series() <= self.series());
+        self.admitted.take_if(|_| self.is_current);
+    }
+
+    /// Returns whether this node has just been admitted and has yet to confirm its series.
+    pub fn is_newcomer(&self) -> bool {
+        self.admitted.is_some()
     }
 
     /// Records a peer's progress. A sweep does not wait for a spare that is down, so it may have passed this node's
@@ -639,7 +665,7 @@ mod tests {
             numbering.confirm(NodeId(2));
             numbering.look_around(ctx);
             assert!(!numbering.is_current(), "the node should wait for node 2 to report its series");
-            numbering.confirm_by_gossip(NodeId(2));
+            numbering.confirm_by_gossip(NodeId(2), LayoutId::default());
             numbering.look_around(ctx);
             let actor =
                 numbering.actor(&clock, &[], Certainty::Asked, &REPLICAS).expect("a majority has responded");

@@ -4,7 +4,7 @@ use crate::base::bytes::Bytes;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
-use crate::node::replica::store::{Store, StoreError};
+use crate::node::replica::store::{Store, StoreError, is_swept_later};
 use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
 
@@ -109,6 +109,11 @@ pub fn remove(
     let held = store.load(key, disk)?;
     let promise = load(key, &held, store, disk)?;
     let least = promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default());
+    // If the promise outlasts the key, only a sweep can find it. A deleted key is in the sweep's index already.
+    let is_live = !held.is_empty() && !is_swept_later(&held);
+    if is_live {
+        store.index_for_sweep(key, disk)?;
+    }
     if least > swept(store, disk)? {
         store.write(keyspace::SWEPT_BALLOT, &least, disk)?;
     }
@@ -121,7 +126,7 @@ pub fn remove(
     store.promises.remove(key);
     let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
     store.with_key(promise_key, |store, engine_key| store.engine.put(engine_key, None, disk))?;
-    Ok(())
+    if is_live { store.unindex_for_sweep(key, disk) } else { Ok(()) }
 }
 
 fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, StoreError> {

@@ -417,6 +417,12 @@ impl Store {
         Ok(())
     }
 
+    pub fn unindex_for_sweep(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<(), StoreError> {
+        let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
+        self.with_key(index_key, |store, index_key| store.engine.put(index_key, None, disk))?;
+        Ok(())
+    }
+
     /// Deletes a key and its clock, as if the key had never been written.
     pub fn remove(&mut self, key: &Bytes, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let before = fingerprint(&self.load(key, disk)?);
@@ -539,7 +545,7 @@ impl Store {
     }
 
     /// Calls `each` on every entry in a range, in key order, until `each` returns false.
-    pub(in crate::node) fn scan_with(
+    pub fn scan_with(
         &mut self,
         on_damage: OnDamage,
         from: &[u8],

@@ -11,6 +11,7 @@ use crate::real::admin::request::Response;
 use crate::real::admin::snapshot::Snapshot;
 use crate::real::host::histogram::{Histogram, bounds};
 use crate::real::host::info::KINDS;
+use crate::real::host::report::Report;
 
 pub fn response(now: &Snapshot) -> Response {
     let mut out = Metrics(String::new());
@@ -108,13 +109,7 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The version of the newest layout, or 0 while the cluster is forming.",
         status.layout,
     );
-    out.gauge("slots_short", "The number of slots that are short of copies.", status.slots_short);
-    let unserved = u32::from(SLOTS) - report.slots_served;
-    out.gauge(
-        "slots_unserved",
-        "The number of slots with too few nodes for the default consistency level.",
-        unserved,
-    );
+    slots(out, report);
     let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
     out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
     let wait = status.sweep_wait;
@@ -137,6 +132,22 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     out.gauge("clients", "The number of client connections.", now.clients);
 }
 
+fn slots(out: &mut Metrics, report: &Report) {
+    out.gauge("slots_short", "The number of slots that are short of copies.", report.status.slots_short);
+    let unserved = u32::from(SLOTS) - report.slots_served;
+    out.gauge(
+        "slots_unserved",
+        "The number of slots with too few nodes for the default consistency level.",
+        unserved,
+    );
+    out.gauge("slots_unreadable", "The number of slots without any live replica.", report.outage.unreadable);
+    out.gauge(
+        "slots_without_majority",
+        "The number of slots with too few live replicas for strong keys.",
+        report.outage.without_majority,
+    );
+}
+
 /// Writes the metrics for the desired cluster size and the load behind it.
 fn load(out: &mut Metrics, status: &Status) {
     out.gauge("nodes_wanted", "The recommended cluster size for the current load.", status.nodes_wanted);
@@ -151,6 +162,9 @@ fn load(out: &mut Metrics, status: &Status) {
         "The mean utilisation of the members' file systems.",
         ratio(status.load.fill),
     );
+    let me = status.members.iter().find(|member| member.node == status.node);
+    let fill = me.map_or(f64::NAN, |me| ratio(me.standing.load.fill));
+    out.gauge("disk_ratio", "The utilisation of this node's file system.", fill);
     out.describe("busy_ratio", "gauge", "The fraction of time that this node is busy, by signal.");
     let own = status.signals;
     for (signal, percent) in [("thread", own.thread), ("disk", own.disk), ("refusing", own.refusing)] {

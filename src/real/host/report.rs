@@ -32,11 +32,41 @@ pub struct Report {
     pub ring: Vec<String>,
     /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
+    pub outage: Outage,
     pub repair_age: Option<Duration>,
     pub storage: Statistics,
     pub counters: Counters,
     pub uptime: Duration,
     pub queue: Queue,
+}
+
+/// The slots whose missing replicas no stand-in can make up for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Outage {
+    /// The number of slots without any live replica. Their earlier data cannot be read.
+    pub unreadable: usize,
+    /// The number of slots without a majority of live replicas. Their strong keys can be neither read nor changed.
+    pub without_majority: usize,
+}
+
+impl Outage {
+    pub fn of(look: Look) -> Outage {
+        let mut outage = Outage::default();
+        let Some(placement) = look.placement() else { return outage };
+        for run in placement.runs() {
+            let slot = Slot(run.start);
+            let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();
+            let (live, all) = (replicas.mask(|node| look.is_usable(node)), [replicas.mask(|_| true)]);
+            let mut sets = placement.sets(slot).unwrap_or(&all).iter();
+            if live & replicas.mask(|node| !placement.gains(node, slot)) == 0 {
+                outage.unreadable += run.len();
+            }
+            if sets.any(|set| 2 * (set & live).count_ones() <= set.count_ones()) {
+                outage.without_majority += run.len();
+            }
+        }
+        outage
+    }
 }
 
 impl Report {
@@ -49,6 +79,7 @@ impl Report {
             repair_age: look.repair_age(now),
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
+            outage: Outage::of(look),
             status,
             storage: look.storage(),
             counters: counters.clone(),

@@ -52,8 +52,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     let mut checks = check::safety(scenario, world.history(), &probe, judge.violations(), judge.ghost());
     checks.push(judge.audit().check());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
-    checks.extend(judge.vote_ledger().check());
-    checks.extend(judge.chains().check());
+    checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
     checks.push(check::handoff::check(world, judge.ghost()));
     checks.extend(check::listing::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
@@ -74,6 +73,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
         }),
     );
     if matches!(stop, Stop::Recovered) {
+        checks.push(check::indexes::check(world.hosts()));
         recovery.push(service::check(simulation));
         recovery.extend(scenario.expect.cleanup.map(|within| cleanup::check(simulation, within)));
     }

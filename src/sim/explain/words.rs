@@ -60,7 +60,7 @@ pub fn key(message: &Message) -> Option<&Bytes> {
 /// Returns whether the message mentions the given key.
 pub fn names(message: &Message, name: &Bytes) -> bool {
     match message {
-        Message::Exchange(exchange) => match &**exchange {
+        Message::Exchange(exchange) | Message::Tagged(_, exchange) => match &**exchange {
             Exchange::Keys(page) => page.listing.entries.iter().any(|(key, _)| key == name),
             Exchange::Want { keys, .. } => keys.contains(name),
             Exchange::Content { content, .. }
@@ -84,7 +84,7 @@ pub fn carries_data(message: &Message) -> bool {
         Message::Fetched { held, .. } => matches!(held, Held::Siblings(_) | Held::Hints(_)),
         Message::Register { ask, .. } => matches!(**ask, RegisterAsk::Accept(_)),
         Message::Registered { answer, .. } => matches!(**answer, RegisterAnswer::Holds { .. }),
-        Message::Exchange(exchange) => {
+        Message::Exchange(exchange) | Message::Tagged(_, exchange) => {
             matches!(**exchange, Exchange::Content { .. } | Exchange::ContentWithFloor { .. })
                 || exchange.transferred().is_some()
         }
@@ -105,7 +105,7 @@ pub fn calls_for_action(message: &Message) -> bool {
     match message {
         Message::Gossip(gossip) | Message::Attested(gossip, _) => gossip.wants_reply,
         // Matching hashes need no reply, and only the recipient can tell whether the hashes match.
-        Message::Exchange(_) => !is_routine(message),
+        Message::Exchange(_) | Message::Tagged(..) => !is_routine(message),
         Message::LayoutWanted => true,
         message => operation(message).is_some_and(|(_, is_response)| !is_response),
     }
@@ -251,7 +251,7 @@ pub fn message(message: &Message) -> String {
             }
             RegisterAnswer::Unable => "cannot vote now".into(),
         },
-        Message::Exchange(exchange) => step_of_repair(exchange).into(),
+        Message::Exchange(exchange) | Message::Tagged(_, exchange) => step_of_repair(exchange).into(),
         Message::List { .. } => "asks for a list of keys".into(),
         Message::Listed { .. } => "the listed keys".into(),
     }

@@ -103,6 +103,18 @@ impl Adoptions {
         }
     }
 
+    /// Returns the placement that a coordinator used, unless it changed at or after `start`.
+    pub fn placement_since(&self, by: Coordinator, start: Instant) -> Option<&Placement> {
+        let (since, placement) = self.used[by.host].iter().rfind(|(since, _)| *since <= by.at)?;
+        placement.as_ref().filter(|_| *since < start)
+    }
+
+    /// Returns the predecessor of the layout `id`, unless a node has already adopted that layout.
+    pub fn before_new(&self, id: LayoutId) -> Option<&Layout> {
+        let (last, (layout, _)) = self.layouts.last_key_value()?;
+        (last.next() == id).then_some(layout)
+    }
+
     pub fn coordinator(&self, report: Report) -> Option<Coordinator> {
         *self.reports.get(&report)?
     }

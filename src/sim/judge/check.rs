@@ -24,6 +24,7 @@ pub mod guarantee;
 pub mod handoff;
 pub mod handover;
 pub mod hints;
+pub mod indexes;
 pub mod judgement;
 pub mod keys;
 pub mod layout;

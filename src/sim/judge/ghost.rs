@@ -310,11 +310,16 @@ impl Ghost {
         let stored = layouts.max_by_key(|layout| layout.version).map(|layout| Placement::of(&layout));
         let placement = running.or(stored.as_ref());
         for (key, Told { writes, seen }) in self.told(world) {
+            let is_doomed = |placement: &&Placement| {
+                instead.is_some() && has_damaged_heir(world, placement, key, &mut live)
+            };
+            let departing = placement.filter(is_doomed);
             // A former replica may still hold the key's data, but no request reads that copy.
             let is_used = |number: usize| {
                 let node = world.hosts()[number].id();
                 placement.is_none_or(|placement| placement.owns(node, slot_of(key)))
                     && !leavers.contains(&number)
+                    && departing.is_none_or(|placement| placement.keeps(node, slot_of(key)))
             };
             let mut is_readable = |number| {
                 live.get_mut(&number)
@@ -376,6 +381,20 @@ fn with_unknown(history: &[Operation], is_lost: impl Fn(&Operation) -> bool) -> 
     let mut kept = history.to_vec();
     kept.iter_mut().filter(|write| is_lost(write)).for_each(|write| write.result = End::Unknown);
     Cow::Owned(kept)
+}
+
+/// Returns whether a new replica has received a key and then lost it to damage. The replica does not fetch the key
+/// again before it notices the damage, and by then the departing replica may have removed its copy.
+fn has_damaged_heir(
+    world: &World,
+    placement: &Placement,
+    key: &[u8],
+    damaged: &mut BTreeMap<usize, Option<Remains>>,
+) -> bool {
+    damaged.iter_mut().any(|(&host, store)| {
+        placement.gains(world.hosts()[host].id(), slot_of(key))
+            && store.as_mut().is_some_and(|store| store.load(key).is_none())
+    })
 }
 
 /// Returns whether a node whose disk has reverted to the clock `held` could cause all replicas to discard the write

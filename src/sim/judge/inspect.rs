@@ -16,7 +16,7 @@ use crate::repair::merkle::LEAVES;
 use crate::ring::placement::Placement;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::face::Core;
-use crate::storage::Position;
+use crate::storage::{OnDamage, Position, ReadError};
 
 impl Inspect for Core {
     fn node(&self) -> &Node {
@@ -208,6 +208,14 @@ impl Reader {
         let Some(trees) = store.exact_forest().cloned() else { return false };
         store.recount((Slot(0), Slot(SLOTS - 1)), usize::MAX, &mut self.disk).is_ok()
             && store.exact_forest().is_some_and(|counted| *counted != trees)
+    }
+
+    /// Calls `each` with the engine key and the value of every entry, in key order.
+    pub fn visit(&mut self, mut each: impl FnMut(&[u8], &[u8])) -> Result<(), ReadError> {
+        self.node.store().scan_with(OnDamage::Fail, &[], &[u8::MAX], &mut self.disk, |_, key, value| {
+            each(key, value);
+            true
+        })
     }
 
     /// Returns the number of hints in the store, including those unknown to the node.

@@ -14,6 +14,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::time::{Duration, Instant};
+use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::fault;
@@ -88,6 +89,19 @@ impl Membership {
             news.missed = ignorant(news, beliefs, runs, hosts).collect();
         }
         news.push(News { node, failed, at, first: None, all: None, missed: Vec::new() });
+    }
+
+    /// Checks that the nodes that must serve all requests do not declare each other down. Unlike the grace period, this
+    /// rule also applies while the links of other nodes are faulty.
+    pub fn check_served(&self, by: usize, down: &BTreeSet<usize>, world: &World) -> Option<Finding> {
+        let (served, now) = (world.scenario().expect.served.as_ref()?, world.now());
+        let serves =
+            |node: &&usize| served.from <= now && served.hosts.contains(node) && self.runs[**node].is_some();
+        // Two faulty observers can convict a healthy node.
+        let applies = serves(&&by) && served.hosts.len() + 1 == self.runs.len();
+        let node = down.difference(&self.beliefs[by]).find(serves).filter(|_| applies)?;
+        let text = format!("n{} declared n{} down at {now}, although both are healthy", by + 1, node + 1);
+        Some(Finding::new("healthy-convicted", text).on_host(by).on_host(*node).at(now))
     }
 
     /// Records that `down` is now the set of nodes that `by` considers down.

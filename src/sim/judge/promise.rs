@@ -120,7 +120,14 @@ impl Promise {
                 Places::asked(&nodes, asked, options, replicas, hints)
             }
         };
-        let hinted = if hints > 0 { replicas } else { &[] }.to_vec();
+        let mut hinted = if hints > 0 { replicas } else { &[] }.to_vec();
+        if hints > 0 && scenario.changes_layout() {
+            // The coordinator may have other layouts than the node that the client contacted.
+            let nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
+            hinted.extend(nodes.flat_map(|node| node.replicas(&operation.key)));
+            hinted.sort();
+            hinted.dedup();
+        }
         let founding = world.hosts()[asked].node.as_ref().map_or(0, |node| node.sender().layout.founding);
         Promise { key: operation.key.clone(), dot, disks: disks + hints, places, hinted, asked, founding }
     }

@@ -4,12 +4,13 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::node::cluster::notes::{self, Notes};
 use crate::node::identity;
 use crate::node::replica::store::Store;
-use crate::node::replica::{hint_store, keyspace};
+use crate::node::replica::{hint_store, keyspace, promises};
 use crate::ring::layout::Layout;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::disk::durable::Durable;
@@ -95,6 +96,13 @@ impl Remains {
     /// Returns the siblings stored for a key, or `None` if the stored data is damaged.
     pub fn load(&mut self, key: &[u8]) -> Option<Siblings> {
         self.store.load(key, &mut self.disk).ok()
+    }
+
+    /// Returns the lowest ballot that the node would accept for a register, or `None` if the stored data is damaged.
+    pub fn promised(&mut self, key: &[u8]) -> Option<RegisterBallot> {
+        let held = self.load(key)?;
+        let promise = promises::load(key, &held, &mut self.store, &mut self.disk).ok()?;
+        Some(promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default()))
     }
 
     /// Returns the result of merging all readable hints for `key` that are addressed to any of `targets`.

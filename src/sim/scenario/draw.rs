@@ -242,5 +242,5 @@ fn draw_links(nodes: usize, what: LinkFault, stream: &mut Stream) -> Option<Acti
         (false, false) => (everybody, std::vec![node]),
     };
     let links = links_of(&from, &to);
-    (!links.is_empty()).then(|| Action::Link { ends: ends(&from, &to, nodes), links, what })
+    (!links.is_empty()).then(|| Action::Link { ends: ends(&from, &to, nodes), links, only: Vec::new(), what })
 }

@@ -26,6 +26,7 @@ use crate::sim::world::fault::{Action, Aim, Fault, FaultKind, Moment};
 use crate::sim::world::impair::Impairment;
 use crate::sim::world::link_sets::{ends, links_between, links_of, sides};
 use crate::sim::world::network::{Flap, LinkFault};
+use crate::sim::world::timing;
 
 const FACTOR_MAX: u32 = 1_000_000;
 const CAPACITY_MAX: u16 = 1000;
@@ -148,29 +149,37 @@ impl Stage<'_> {
         match fault {
             Typed::Delay(it) => {
                 let (min, max) = between("by", &Some(it.by), (Duration::ZERO, Duration::ZERO))?;
-                self.on_links(&it.at, &it.lasts, (&it.from, &it.to), LinkFault::Delay { min, max })
+                self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], LinkFault::Delay { min, max })
             }
-            Typed::Loss(it) => {
-                self.on_links(&it.at, &it.lasts, (&it.from, &it.to), LinkFault::Loss(share(&it.share)?))
-            }
+            Typed::Loss(it) => self.on_links(
+                &it.at,
+                &it.lasts,
+                [&it.from, &it.to, &it.only],
+                LinkFault::Loss(share(&it.share)?),
+            ),
             Typed::Duplication(it) => self.on_links(
                 &it.at,
                 &it.lasts,
-                (&it.from, &it.to),
+                [&it.from, &it.to, &it.only],
                 LinkFault::Duplication(share(&it.share)?),
             ),
-            Typed::Corruption(it) => {
-                self.on_links(&it.at, &it.lasts, (&it.from, &it.to), LinkFault::Corruption(share(&it.share)?))
-            }
+            Typed::Corruption(it) => self.on_links(
+                &it.at,
+                &it.lasts,
+                [&it.from, &it.to, &it.only],
+                LinkFault::Corruption(share(&it.share)?),
+            ),
             Typed::Reordering(it) => {
                 let what = LinkFault::Reordering { share: share(&it.share)?, by: value(&it.by) };
-                self.on_links(&it.at, &it.lasts, (&it.from, &it.to), what)
+                self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], what)
             }
             Typed::Bandwidth(it) => {
                 let bytes = within("bytes_per_second", &Some(it.bytes_per_second), 0, 1, u64::MAX >> 1)?;
-                self.on_links(&it.at, &it.lasts, (&it.from, &it.to), LinkFault::Bandwidth(bytes))
+                self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], LinkFault::Bandwidth(bytes))
             }
-            Typed::Clog(it) => self.on_links(&it.at, &it.lasts, (&it.from, &it.to), LinkFault::Clog),
+            Typed::Clog(it) => {
+                self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], LinkFault::Clog)
+            }
             Typed::Partition(it) => self.timed(&it.at, &it.lasts, self.parted(&it)?),
             _ => unreachable!("not a link fault"),
         }
@@ -266,7 +275,7 @@ impl Stage<'_> {
         &self,
         at: &Time,
         lasts: &Option<Time>,
-        (from, to): (&Option<Names>, &Option<Names>),
+        [from, to, only]: [&Option<Names>; 3],
         what: LinkFault,
     ) -> Checked<Fault> {
         let (from, to) = (self.names(from)?, self.names(to)?);
@@ -278,7 +287,8 @@ impl Stage<'_> {
                 "at least two different nodes in `from` and `to`",
             );
         }
-        self.timed(at, lasts, Action::Link { ends: ends(&from, &to, self.nodes.len()), links, what })
+        let only = only.iter().flatten().map(frame_kind).collect::<Checked<_>>()?;
+        self.timed(at, lasts, Action::Link { ends: ends(&from, &to, self.nodes.len()), links, only, what })
     }
 
     /// Returns a fault with the given start time and duration. The fault must start and end within the run.
@@ -512,6 +522,13 @@ pub(super) fn adversary(typed: &typed::Adversary) -> Checked<AdversaryPlan> {
         return refuse(typed.every.span(), "this adversary cannot inject any faults".into(), allowed);
     }
     Ok(AdversaryPlan { every, lasts_min, lasts_max, aims })
+}
+
+fn frame_kind(name: &Spanned<String>) -> Checked<&'static str> {
+    let kinds: Vec<_> = timing::KINDS.into_iter().filter(|kind| !timing::is_local(kind)).collect();
+    let found = kinds.iter().copied().find(|kind| kind == name.get_ref());
+    let unknown = || format!("unknown frame type {}", name.get_ref());
+    found.map_or_else(|| refuse(name.span(), unknown(), kinds.join(", ")), Ok)
 }
 
 fn aim(name: &Spanned<String>) -> Checked<Aim> {

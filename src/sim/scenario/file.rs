@@ -30,6 +30,7 @@ pub(super) enum Draw {
 pub(super) enum Family {
     Siege,
     Lifecycle,
+    All,
 }
 
 #[derive(Deserialize, JsonSchema)]

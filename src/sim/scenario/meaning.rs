@@ -201,7 +201,7 @@ fn link_faults(network: &file::Network, nodes: usize) -> Checked<Vec<Fault>> {
     let mut faults = Vec::new();
     let mut add = |what: LinkFault| {
         let (links, ends) = (links_of(&all, &all), "all".to_string());
-        let action = Action::Link { links, ends, what };
+        let action = Action::Link { links, ends, only: Vec::new(), what };
         faults.push(Fault { at: Instant::ZERO, lasts: None, action, drawn: false, aim: None });
     };
     if let Some(As(share)) = network.corruption.filter(|share| share.0 > Ppm::NEVER) {

@@ -21,6 +21,8 @@ pub mod draws;
 mod faults;
 mod lifecycle;
 mod members;
+mod routine;
+mod selective;
 mod siege;
 mod spares;
 mod storm;
@@ -37,9 +39,12 @@ const SIEGE: &str = "siege";
 /// The value of `draw` that selects [lifecycles](lifecycle).
 const LIFECYCLE: &str = "lifecycle";
 
+/// The value of `draw` that lets the seed choose among all kinds of world.
+const ALL: &str = "all";
+
 /// Returns whether the scenario file enables `draw`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into()];
+    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), ALL.into()];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
@@ -49,6 +54,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let kind = given.remove("draw");
     let (has_clients, has_faults) = (given.contains_key("clients"), given.contains_key("fault"));
     let mut draft = Draft::new(seed, given);
+    let kind = if kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
     if kind == Some(SIEGE.into()) {
         return draw_siege(draft, has_clients);
     }
@@ -85,12 +91,25 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     faults::draw(&mut draft, duration);
     if !has_faults {
         changes::draw(&mut draft, duration, &size, may_have_spares);
+        selective::draw(&mut draft, duration.as_millis(), size.nodes, 40);
     }
     Ok(draft.text())
 }
 
+fn choose_kind(draft: &Draft) -> Option<Value> {
+    match draft.stream("draw", "kind", 0).below(100) {
+        0..30 => Some(LIFECYCLE.into()),
+        // A siege overrides the file's clients and needs three replicas.
+        30..40 if !draft.made.values().any(|value| value.is_table() || value.is_array()) => {
+            Some(SIEGE.into())
+        }
+        _ => None,
+    }
+}
+
 fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
     let limits = draft.made.get("limits").cloned();
+    let is_routine = routine::draw_settings(&mut draft);
     siege::draw_settings(&mut draft);
     let duration = cluster::draw_run(&mut draft);
     let size = cluster::draw_cluster(&mut draft);
@@ -103,7 +122,10 @@ fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
     if !has_clients {
         clients::draw_commands(&mut draft, duration);
     }
-    siege::draw(&mut draft, duration, &size);
+    match is_routine {
+        true => routine::draw(&mut draft, duration, &size),
+        false => siege::draw(&mut draft, duration, &size),
+    }
     // A low limit rightly rejects requests, so only the file's own limits apply.
     draft.made.remove("limits");
     draft.made.extend(limits.map(|limits| ("limits".into(), limits)));
@@ -125,7 +147,7 @@ mod tests {
     fn every_seed_generates_a_valid_scenario() {
         // The nightly tests use a release build, so they cover more seeds.
         for seed in 0..if cfg!(debug_assertions) { 300 } else { 20_000 } {
-            let text = drawn("draw = true", seed);
+            let text = drawn("draw = 'all'", seed);
             if let Err(problem) = Scenario::read(&text, "drawn") {
                 panic!("seed {seed}: {}\n{text}", problem.render("drawn", &text));
             }

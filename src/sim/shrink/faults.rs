@@ -59,7 +59,7 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
             }));
             entries
         }
-        Action::Link { ends, what, .. } => [link_ends(ends), link(what)].concat(),
+        Action::Link { ends, only, what, .. } => [link_ends(ends), frame_kinds(only), link(what)].concat(),
         Action::Crash { node, lose, on: moment } => {
             let lose = match lose {
                 Unsynced::Lost => "unsynced",
@@ -155,6 +155,10 @@ fn link_ends(ends: &str) -> Vec<Entry> {
 
 fn names(text: &str) -> Value {
     Value::Array(text.split_whitespace().map(Value::from).collect())
+}
+
+fn frame_kinds(only: &[&str]) -> Vec<Entry> {
+    (!only.is_empty()).then(|| ("only", only.to_vec().into())).into_iter().collect()
 }
 
 fn link(what: &LinkFault) -> Vec<Entry> {

@@ -60,8 +60,8 @@ pub enum Moment {
 pub enum Action {
     /// Cuts links, each given as (from, to).
     Partition { links: Vec<(usize, usize)>, sides: String, flap: Option<Flap> },
-    /// Degrades links.
-    Link { links: Vec<(usize, usize)>, ends: String, what: LinkFault },
+    /// Degrades links. If `only` lists any frame types, other frames pass unaffected.
+    Link { links: Vec<(usize, usize)>, ends: String, only: Vec<&'static str>, what: LinkFault },
     /// A node crashes. `lose` determines what happens to its unsynced data.
     Crash { node: usize, lose: Unsynced, on: Moment },
     /// A crashed or stopped node restarts from its own disk.
@@ -205,6 +205,9 @@ impl Action {
     /// Returns the nodes or links involved, for the timeline.
     pub fn whom(&self) -> String {
         match (self, self.hosts()) {
+            (Action::Link { ends, only, .. }, _) if !only.is_empty() => {
+                format!("{ends} ({})", only.join(", "))
+            }
             (Action::Partition { sides: ends, .. } | Action::Link { ends, .. }, _) => ends.clone(),
             (Action::Replicas { n }, _) => format!("N={n}"),
             (Action::Configure { node, zone, capacity }, _) => {

@@ -14,7 +14,7 @@ use std::vec::Vec;
 
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::{Duration, Instant};
-use crate::sim::world::timing::Course;
+use crate::sim::world::timing::{Course, Subject};
 
 pub use disturb::LinkFault;
 use disturb::{Disturbance, Passage};
@@ -136,14 +136,14 @@ impl Network {
 
     /// Decides the fate of a frame of `len` bytes.
     pub fn send(&mut self, from: usize, to: usize, now: Instant, len: usize) -> Fate {
-        self.send_as((from, to), now, len, |drawn| drawn)
+        self.send_as(Subject { from, to, kind: "store" }, now, len, |drawn| drawn)
     }
 
     /// Like [`Network::send`], but `choose` may override the frame's random latency, loss and duplication. Faults still
     /// apply.
     pub fn send_as(
         &mut self,
-        (from, to): (usize, usize),
+        Subject { from, to, kind }: Subject,
         now: Instant,
         len: usize,
         choose: impl FnOnce(Course) -> Course,
@@ -169,8 +169,10 @@ impl Network {
             return Fate::Lost;
         }
         let mut passage = Passage { again: duplicated, ..Passage::default() };
-        if !self.disturbances.is_empty() {
-            self.disturb_frame(index, entity, now, len as u64, &mut passage);
+        for disturbance in self.disturbances.iter_mut().filter(|it| it.concerns(kind)) {
+            if disturbance.meet(index, entity, now, len as u64, &mut passage) {
+                self.effective.push(disturbance.fault);
+            }
         }
         if passage.lost {
             return Fate::Lost;
@@ -180,14 +182,6 @@ impl Network {
         let after = Duration(after.0 + held);
         let again = passage.again.then_some(Duration(again.0 + held));
         Fate::Arrives { after, again, garbled: passage.garbled }
-    }
-
-    fn disturb_frame(&mut self, link: usize, entity: u64, now: Instant, len: u64, passage: &mut Passage) {
-        for disturbance in &mut self.disturbances {
-            if disturbance.meet(link, entity, now, len, passage) {
-                self.effective.push(disturbance.fault);
-            }
-        }
     }
 
     /// Returns whether a cut would currently block a frame on this link.
@@ -223,11 +217,18 @@ impl Network {
         fault: usize,
         ordinal: u64,
         what: LinkFault,
-        pairs: &[(usize, usize)],
+        (pairs, only): (&[(usize, usize)], &[&'static str]),
         until: Instant,
     ) {
         let links = self.marked(pairs);
-        self.disturbances.push(Disturbance::new(fault, what, links, until, (self.seed, ordinal)));
+        self.disturbances.push(Disturbance::new(
+            fault,
+            what,
+            links,
+            only.into(),
+            until,
+            (self.seed, ordinal),
+        ));
     }
 
     fn marked(&self, pairs: &[(usize, usize)]) -> Vec<bool> {
@@ -382,7 +383,7 @@ mod tests {
             let mut clean = Network::new(PLAN, 2, 42);
             let mut network = Network::new(PLAN, 2, 42);
             let until = NOW + Duration::from_millis(500);
-            network.disturb(5, 0, what, &[(0, 1)], until);
+            network.disturb(5, 0, what, (&[(0, 1)], &[]), until);
             let (expected, found) = (fates(&mut clean), fates(&mut network));
             let mut changed = 0;
             for (frame, (&expected, &found)) in expected.iter().zip(&found).enumerate() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::time::Duration;
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
 use crate::quorum::ballot::Ballot;
@@ -73,7 +74,9 @@ pub enum Observation {
     /// A node adopted or retired a layout.
     Adopted { host: usize },
     /// A node sent a proposer its promise or its acceptance for the layout `next`.
-    VotedOnLayout { host: usize, next: LayoutId, ballot: Ballot },
+    VotedOnLayout { host: usize, next: LayoutId, ballot: Ballot, has_accepted: bool },
+    /// A write that host `from` forwards to host `to` reached another stage.
+    Forwarding { op: OpId, from: usize, to: usize, stage: ForwardStage },
     /// A transfer or a repair sent this many bytes of keys and values to a node.
     Copied { to: usize, bytes: u64 },
     /// A node founded a cluster.
@@ -84,4 +87,15 @@ pub enum Observation {
     Yielded,
     /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ForwardStage {
+    /// The write was sent with a deadline.
+    Sent {
+        timeout: Duration,
+    },
+    Arrived,
+    /// The recipient asked whether the sender is still waiting.
+    Questioned,
 }

@@ -128,6 +128,7 @@ pub(in crate::sim::scenario) struct Delay {
     pub lasts: Option<Time>,
     pub from: Option<Names>,
     pub to: Option<Names>,
+    pub only: Option<Names>,
     pub by: Spans,
 }
 
@@ -139,6 +140,7 @@ pub(in crate::sim::scenario) struct Shared {
     pub lasts: Option<Time>,
     pub from: Option<Names>,
     pub to: Option<Names>,
+    pub only: Option<Names>,
     pub share: Share,
 }
 
@@ -150,6 +152,7 @@ pub(in crate::sim::scenario) struct Reordering {
     pub lasts: Option<Time>,
     pub from: Option<Names>,
     pub to: Option<Names>,
+    pub only: Option<Names>,
     pub share: Share,
     pub by: Time,
 }
@@ -162,6 +165,7 @@ pub(in crate::sim::scenario) struct Bandwidth {
     pub lasts: Option<Time>,
     pub from: Option<Names>,
     pub to: Option<Names>,
+    pub only: Option<Names>,
     pub bytes_per_second: Spanned<u64>,
 }
 
@@ -173,6 +177,7 @@ pub(in crate::sim::scenario) struct Clog {
     pub lasts: Option<Time>,
     pub from: Option<Names>,
     pub to: Option<Names>,
+    pub only: Option<Names>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -13,7 +13,7 @@ use toml::Value;
 use super::cluster::Size;
 use super::draft::Draft;
 use super::draws::{log, percent, pick};
-use super::storm::faults::start_of;
+
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
@@ -73,7 +73,7 @@ impl Setting {
             nodes,
             founders,
             end: duration.as_millis(),
-            starts: faults.iter().filter_map(start_of).collect(),
+            starts: draft.fault_starts(),
             has_hosts: draft.get("cluster", "hosts").is_some(),
             has_leaver: faults.iter().any(leaves),
         }

@@ -2,6 +2,7 @@
 
 use std::format;
 use std::string::{String, ToString};
+use std::vec::Vec;
 
 use toml::{Table, Value};
 
@@ -80,6 +81,13 @@ impl Draft {
         {
             tables.push(Value::Table(table.parse().expect("a drawn table is valid TOML")));
         }
+    }
+
+    /// Returns the start times of the faults so far, in milliseconds.
+    pub fn fault_starts(&self) -> Vec<u64> {
+        let start = |fault: &Value| Duration::parse(fault.as_table()?.values().next()?.get("at")?.as_str()?);
+        let faults = self.made.get("fault").and_then(Value::as_array).into_iter().flatten();
+        faults.filter_map(start).map(Duration::as_millis).collect()
     }
 
     pub fn get(&self, table: &str, key: &str) -> Option<&Value> {

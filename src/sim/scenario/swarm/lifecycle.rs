@@ -16,7 +16,7 @@ use toml::Value;
 use super::cluster::{self, Size};
 use super::draft::Draft;
 use super::draws::{between, log, log_span, number, percent, pick, span};
-use super::{clients, faults};
+use super::{clients, faults, selective};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
@@ -50,6 +50,10 @@ enum Episode {
     Suspension,
     Blackout,
     ReadErrors,
+    /// A node returns from an old snapshot after a blackout, so no running process remembers its later life.
+    ColdRestore,
+    /// The first node loses its disk while it is cut off. If it was the sole founder, it starts a second cluster.
+    Secession,
     Machine(Trouble),
 }
 
@@ -66,7 +70,7 @@ enum Trouble {
 }
 
 /// Each kind of episode, with the percentage of lifecycles that use it.
-const EPISODES: [(Episode, u32); 20] = [
+const EPISODES: [(Episode, u32); 22] = [
     (Episode::Leave, 50),
     (Episode::Capacity, 50),
     (Episode::Replicas, 30),
@@ -79,6 +83,8 @@ const EPISODES: [(Episode, u32); 20] = [
     (Episode::Suspension, 20),
     (Episode::Blackout, 20),
     (Episode::ReadErrors, 20),
+    (Episode::ColdRestore, 15),
+    (Episode::Secession, 15),
     (Episode::Machine(Trouble::Rot), 20),
     (Episode::Machine(Trouble::FullDisk), 15),
     (Episode::Machine(Trouble::HungDisk), 15),
@@ -101,6 +107,7 @@ pub fn draw(draft: &mut Draft) {
     }
     if !draft.made.contains_key("fault") && end > 2 * FILLED && size.nodes > 1 {
         draw_episodes(draft, end, &size);
+        selective::draw(draft, end, size.nodes, 50);
     }
     faults::draw_ambushes(draft, 60);
     draft.set("expect", "idle", |_| Some(Value::Boolean(true)));
@@ -156,6 +163,9 @@ fn draw_clients(draft: &mut Draft, end: u64) {
 }
 
 fn draw_episodes(draft: &mut Draft, end: u64, size: &Size) {
+    // Most real clusters grow from one node.
+    let is_grown = percent(&mut draft.stream("lifecycle", "grown", 0), 20);
+    draft.set("cluster", "founders", |_| is_grown.then(|| number(1)));
     let founders =
         draft.number("cluster", "founders", |draws| size.nodes.saturating_sub(draws.below(3)).max(2));
     let is_used = |&(kind, share): &(Episode, u32)| {
@@ -163,7 +173,11 @@ fn draw_episodes(draft: &mut Draft, end: u64, size: &Size) {
     };
     let kinds: Vec<Episode> = EPISODES.into_iter().filter(is_used).map(|(kind, _)| kind).collect();
     let draws = &mut draft.stream("lifecycle", "episodes", 0);
-    let mut plot = Plot { at: FILLED, end, started: founders.clamp(1, size.nodes), left: 0, node: 1 };
+    let mut plot = Plot { at: FILLED / 10, end, started: founders.clamp(1, size.nodes), left: 0, node: 1 };
+    while founders == 1 && plot.started < size.nodes.min(3) {
+        draft.push("fault", &plot.join());
+    }
+    plot.at = FILLED;
     while plot.at + FILLED < end {
         // Trouble often returns to the same node, while it is still dealing with the previous episode.
         if percent(draws, 70) {
@@ -237,6 +251,12 @@ impl Plot {
             }
             Episode::Suspension => format!("pause = {{ {lasting}, {node} }}"),
             Episode::Blackout => format!("rolling = {{ {briefly}, every = '1us', on = 'now' }}"),
+            Episode::ColdRestore => {
+                [Episode::Restore, Episode::Blackout].map(|part| self.describe(part, draws)).join("\n")
+            }
+            Episode::Secession => {
+                format!("partition = {{ {lasting}, groups = [['n1']] }}\nwipe = {{ {briefly}, node = 'n1' }}")
+            }
             Episode::ReadErrors => {
                 format!("error = {{ {lasting}, {node}, on = 'read', share = '{}%' }}", log(draws, 16, 100))
             }

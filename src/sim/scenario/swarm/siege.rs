@@ -128,7 +128,7 @@ fn expect_service(draft: &mut Draft, nodes: &[String], at: u64, end: u64) {
 }
 
 /// Limits the clients to majority quorums and a moderate load. The first group contacts only the `healthy` nodes.
-fn temper_clients(draft: &mut Draft, duration: Duration, healthy: &[String]) {
+pub fn temper_clients(draft: &mut Draft, duration: Duration, healthy: &[String]) {
     let mut draws = draft.stream("siege", "clients", 0);
     let Some(Value::Array(groups)) = draft.made.get_mut("clients") else { return };
     for (place, group) in groups.iter_mut().filter_map(Value::as_table_mut).enumerate() {

@@ -29,10 +29,10 @@ impl World {
         self.coverage.expire();
         match &fault.action {
             Action::Partition { links, flap, .. } => self.network.cut(index, links, now, *flap),
-            Action::Link { links, what, .. } => {
+            Action::Link { links, only, what, .. } => {
                 let left = (Instant::ZERO + self.scenario.duration).since(now);
                 let until = now + fault.lasts.unwrap_or(left);
-                self.network.disturb(index, self.ordinal(index), *what, links, until);
+                self.network.disturb(index, self.ordinal(index), *what, (links, only), until);
             }
             Action::Crash { node, on, .. } => self.doom(index, *node, *on),
             Action::Stop { node } => {

@@ -60,7 +60,7 @@ impl World {
 
     /// Decides the fate of a frame of `len` bytes.
     fn fate(&mut self, subject: Subject, len: usize) -> Fate {
-        self.network.send_as((subject.from, subject.to), self.now, len, |drawn| {
+        self.network.send_as(subject, self.now, len, |drawn| {
             let is_idle = || !self.calm && self.clients.iter().all(|client| client.open.is_none());
             if let Some(lost) = self.timing.starve(subject, self.now, is_idle) {
                 return lost;

@@ -6,7 +6,7 @@ use std::string::String;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
-use crate::node::message::Message;
+
 use crate::node::outbox::Reply;
 use crate::ring::placement::Placement;
 use crate::sim::world::event::Event;
@@ -93,9 +93,7 @@ impl World {
         if self.dies(node, Moment::Event) {
             return self.strike(node);
         }
-        if let Input::Peer { message: Message::Forwarded { op, .. }, .. } = input {
-            self.observations.push(Observation::Relays { host: node, op });
-        }
+        self.note_input(node, &input);
         let stale = self.before_stale(node, &input);
         let drops = self.facts[Fact::HintDropped as usize];
         self.hosts[node].step(input, self.now, &mut self.scratch.outbox);

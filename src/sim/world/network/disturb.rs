@@ -62,6 +62,8 @@ pub struct Disturbance {
     what: LinkFault,
     /// Whether the fault affects each link, indexed by link number.
     links: Vec<bool>,
+    /// The frame types that the fault affects; empty if it affects all types.
+    only: Vec<&'static str>,
     /// The time at which the fault ends and any frames held back by a clog are released.
     until: Instant,
     seed: u64,
@@ -77,11 +79,16 @@ impl Disturbance {
         fault: usize,
         what: LinkFault,
         links: Vec<bool>,
+        only: Vec<&'static str>,
         until: Instant,
         (seed, ordinal): (u64, u64),
     ) -> Disturbance {
         let (streams, free_at) = (BTreeMap::new(), BTreeMap::new());
-        Disturbance { fault, what, links, until, seed, ordinal, streams, free_at }
+        Disturbance { fault, what, links, only, until, seed, ordinal, streams, free_at }
+    }
+
+    pub fn concerns(&self, kind: &str) -> bool {
+        self.only.is_empty() || self.only.contains(&kind)
     }
 
     /// Applies the fault to a frame of `len` bytes on the link with index `link`. `entity` is the ID used to seed the

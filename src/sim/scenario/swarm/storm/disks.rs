@@ -7,14 +7,11 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use toml::{Table, Value};
-
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::cluster::Size;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
-use crate::sim::scenario::swarm::storm::faults::start_of;
 
 /// A function that draws the settings specific to one kind of fault.
 type Details = fn(&mut Stream) -> String;
@@ -36,9 +33,8 @@ const VARIANTS: [(&str, &str, u32, Details); 4] = [
 /// Adds disk faults to the draft. All times in this file are in milliseconds.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     let streams = VARIANTS.map(|(name, ..)| draft.stream("storm", name, 0));
-    let Some(Value::Array(faults)) = draft.made.get_mut("fault") else { return };
     let end = duration.as_millis();
-    let starts: Vec<u64> = faults.iter().filter_map(start_of).filter(|&at| at + 500 < end).collect();
+    let starts: Vec<u64> = draft.fault_starts().into_iter().filter(|&at| at + 500 < end).collect();
     for ((_, kind, share, details), mut draws) in VARIANTS.into_iter().zip(streams) {
         if starts.is_empty() || !percent(&mut draws, share) {
             continue;
@@ -48,7 +44,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
             let (lasts, node) = (log(&mut draws, 64, 4_000).min(end - at), 1 + draws.below(size.nodes));
             let details = details(&mut draws);
             let text = format!("{kind} = {{ at = '{at}ms', for = '{lasts}ms', node = 'n{node}'{details} }}");
-            faults.push(Value::Table(text.parse::<Table>().expect("a drawn fault is valid TOML")));
+            draft.push("fault", &text);
         }
     }
 }

@@ -4,8 +4,6 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use toml::{Table, Value};
-
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::cluster::Size;
@@ -64,10 +62,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
         return;
     }
     let mut draws = draft.stream("storm", "faults", 0);
-    let Value::Array(faults) = draft.made.entry("fault").or_insert_with(|| Value::Array(Vec::new())) else {
-        return;
-    };
-    let changes: Vec<u64> = faults.iter().filter_map(start_of).collect();
+    let changes = draft.fault_starts();
     // Some storms end early, because certain checks apply only to requests that no fault can have affected.
     let (first, last) = (end / 6, end * pick(&mut draws, &[2, 4, 5, 5]) / 6);
     let mut at = first;
@@ -79,15 +74,8 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
         }
         .clamp(first, last);
         let text = describe(pick(&mut draws, &blows), at, end - at, size.nodes, &mut draws);
-        let parse = |line: &str| Value::Table(line.parse::<Table>().expect("a drawn fault is valid TOML"));
-        faults.extend(text.lines().map(parse));
+        text.lines().for_each(|fault| draft.push("fault", fault));
     }
-}
-
-/// Returns the start time of a fault.
-pub fn start_of(fault: &Value) -> Option<u64> {
-    let at = fault.as_table()?.values().next()?.get("at")?;
-    Some(Duration::parse(at.as_str()?)?.as_millis())
 }
 
 /// Returns a blow's faults as TOML, one per line. `left` is the time from `at` to the end of the run.

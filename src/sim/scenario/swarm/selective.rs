@@ -1,0 +1,72 @@
+//! Selective faults, which lose or delay the frames of one mechanism and let all other frames pass.
+//!
+//! A partition stops all mechanisms together, and they all catch up together afterwards. Many states therefore last for
+//! only a few milliseconds: a node that has yet to receive a layout, a transfer in progress, or a hint that a sweep is
+//! about to overtake. A selective fault prolongs such a state for seconds. It also disables fallbacks, such as the
+//! Merkle exchange, that would otherwise hide another mechanism's mistake.
+//!
+//! All times in this file are in milliseconds.
+
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+use super::draft::Draft;
+use super::draws::{log, percent, pick};
+use crate::base::rng::Stream;
+
+/// The groups of frame types that a fault may affect, each with the percentage of worlds that use it.
+const TOPICS: [(&[&str], u32); 12] = [
+    (&["exchange"], 50),
+    (&["layout"], 40),
+    (&["gossip"], 20),
+    (&["gossip", "layout", "decision"], 20),
+    (&["decision", "layout"], 20),
+    (&["store"], 25),
+    (&["store", "hint", "exchange"], 25),
+    (&["stored", "hinted", "registered"], 20),
+    (&["fetch", "register"], 20),
+    (&["fetched", "registered"], 20),
+    (&["forward"], 20),
+    (&["forwarded"], 10),
+];
+
+/// Adds selective faults to `share` percent of the worlds. Each starts close to another fault or a layout change.
+pub fn draw(draft: &mut Draft, end: u64, nodes: u64, share: u32) {
+    let starts: Vec<u64> = draft.fault_starts().into_iter().filter(|at| at + 200 < end).collect();
+    if nodes < 2 || starts.is_empty() || !percent(&mut draft.stream("selective", "any", 0), share) {
+        return;
+    }
+    for (only, share) in TOPICS {
+        let draws = &mut draft.stream("selective", &only.join("+"), 0);
+        for _ in 0..if percent(draws, share) { log(draws, 1, 4) } else { 0 } {
+            let at = (pick(draws, &starts) + draws.below(200)).saturating_sub(150);
+            let when = format!("at = '{at}ms', for = '{}ms'", log(draws, 256, 8_000).min(end - at));
+            let (kind, details) = effect(draws);
+            draft.push(
+                "fault",
+                &format!("{kind} = {{ {when}, only = {only:?}{}{details} }}", ends(nodes, draws)),
+            );
+        }
+    }
+}
+
+fn effect(draws: &mut Stream) -> (&'static str, String) {
+    match draws.below(5) {
+        0 | 1 => ("loss", ", share = '100%'".into()),
+        2 => ("loss", ", share = '60%'".into()),
+        3 => ("reordering", format!(", share = '70%', by = '{}ms'", log(draws, 32, 2_000))),
+        _ => ("clog", String::new()),
+    }
+}
+
+fn ends(nodes: u64, draws: &mut Stream) -> String {
+    let mut names: Vec<String> = (1..=nodes).map(|node| format!("n{node}")).collect();
+    draws.shuffle(&mut names);
+    let some = &names[..log(draws, 1, nodes - 1) as usize];
+    match draws.below(5) {
+        0 => String::new(),
+        1 | 2 => format!(", from = {some:?}"),
+        _ => format!(", to = {some:?}"),
+    }
+}
