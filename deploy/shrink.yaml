@@ -18,10 +18,9 @@ metadata:
   name: kvnode-shrink
 rules:
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], resourceNames: [kvnode], verbs: [get] }
-  - apiGroups: [apps]
-    resources: [statefulsets, statefulsets/scale]
-    resourceNames: [kvnode]
-    verbs: [get, patch, update]
+  # The job may change only the scale. If it could edit the pod template, it could mount any secret or volume.
+  - { apiGroups: [apps], resources: [statefulsets], resourceNames: [kvnode], verbs: [get] }
+  - { apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [kvnode], verbs: [get, patch, update] }
   # Without these names, the job could enter any pod and delete any volume in the namespace. Extend both lists if you
   # raise `maxReplicas` in autoscaler.yaml.
   - apiGroups: [""]

@@ -30,8 +30,11 @@ pub const SIBLINGS_BYTES_MAX: usize = siblings_bytes_max(VALUE_MAX);
 pub const SIBLINGS_MERGED_MAX: usize = SIBLINGS_MAX * N_MAX as usize;
 /// The maximum total size of the values after a merge, in bytes.
 pub const SIBLINGS_MERGED_BYTES_MAX: usize = SIBLINGS_BYTES_MAX * N_MAX as usize;
-/// The maximum number of actors in a clock, and the maximum number of individual writes in its cloud.
+/// The clock size at which a replica starts refusing new stand-in actors, and the maximum number of individual
+/// writes in a clock's cloud.
 pub const ACTORS_MAX: usize = 1024;
+/// The maximum number of actors in a clock. Only a sweep shortens a clock, and it first has to merge all hints.
+pub const ACTORS_MERGED_MAX: usize = ACTORS_MAX * N_MAX as usize;
 /// The maximum number of recent requests stored with a key to detect retries.
 pub const DONE_MAX: usize = 64;
 /// The maximum number of other proposers whose last change to a register is recorded in the register's state.
@@ -72,10 +75,13 @@ const _: () = {
     assert!(SEATS_MAX <= Mask::BITS as usize);
     assert!(VALUE_DEFAULT_MAX <= VALUE_MAX);
     // In addition to the values, a stored sibling set contains the siblings' dots and stamps (at most 40 bytes per
-    // sibling), the clock (at most 60 bytes per actor or dot), the recent requests (at most 80 bytes per request) and
+    // sibling), the clock (at most 27 bytes per actor or dot), the recent requests (at most 80 bytes per request) and
     // the ballots (at most 40 bytes each). The parts of a typed value count as values, and so does their overhead.
     assert!(
-        SIBLINGS_MERGED_MAX * 40 + 2 * ACTORS_MAX * 60 + DONE_MAX * 80 + (PROPOSERS_MAX + 2) * 40
+        SIBLINGS_MERGED_MAX * 40
+            + (ACTORS_MERGED_MAX + ACTORS_MAX) * 27
+            + DONE_MAX * 80
+            + (PROPOSERS_MAX + 2) * 40
             <= STORED_MAX - SIBLINGS_MERGED_BYTES_MAX
     );
     // Check that a frame can hold any stored sibling set and its key, and that every frame can be decoded.

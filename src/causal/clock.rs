@@ -7,7 +7,7 @@ use core::fmt;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::few::Few;
-use crate::base::limits::ACTORS_MAX;
+use crate::base::limits::{ACTORS_MAX, ACTORS_MERGED_MAX};
 use crate::causal::dot::{Actor, Dot, last_before};
 
 /// The maximum number of entries in a short clock: a regular and a spare actor for each of three replicas.
@@ -59,7 +59,7 @@ impl Clock {
     /// Returns whether the clock satisfies the type's invariants. Only clocks decoded from untrusted bytes can violate
     /// them.
     pub fn is_valid(&self) -> bool {
-        self.entries.len() <= ACTORS_MAX
+        self.entries.len() <= ACTORS_MERGED_MAX
             && self.cloud.len() <= ACTORS_MAX
             && self.entries.iter().all(|entry| entry.counter > last_before(self.floor))
             && self.entries.windows(2).all(|pair| pair[0].actor < pair[1].actor)

@@ -152,16 +152,23 @@ impl Done {
     }
 
     pub fn merge(&mut self, other: &Done) {
-        other.0.iter().for_each(|&entry| self.add(entry));
+        self.merge_without(other, &[]);
     }
 
-    /// Returns whether merging `other` would be a no-op.
-    pub fn knows(&self, other: &Done) -> bool {
+    /// Merges `other`, and leaves out the entries with the `omitted` dots.
+    pub(super) fn merge_without(&mut self, other: &Done, omitted: &[Dot]) {
+        self.retain(|dot| !omitted.contains(&dot));
+        other.0.iter().filter(|entry| !omitted.contains(&entry.dot)).for_each(|&entry| self.add(entry));
+    }
+
+    /// Returns whether merging `other` would be a no-op, apart from the entries that are left out.
+    pub(super) fn knows(&self, other: &Done, is_omitted: impl Fn(Dot) -> bool) -> bool {
         let oldest = self.0.first().filter(|_| self.0.len() == DONE_MAX);
-        other
-            .0
-            .iter()
-            .all(|entry| self.0.binary_search(entry).is_ok() || oldest.is_some_and(|oldest| entry < oldest))
+        other.0.iter().all(|entry| {
+            self.0.binary_search(entry).is_ok()
+                || oldest.is_some_and(|oldest| entry < oldest)
+                || is_omitted(entry.dot)
+        })
     }
 
     pub fn is_valid(&self) -> bool {

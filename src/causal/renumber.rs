@@ -114,7 +114,7 @@ mod tests {
         dissolved.raise_floor(9);
         let mut unprepared = kept.clone();
         unprepared.merge(&dissolved);
-        assert!(values(&unprepared).is_empty());
+        assert_eq!(values(&unprepared), [Bytes::from("kept")]);
 
         kept.merge(&dissolved.renumbered());
         assert_eq!(values(&kept), [Bytes::from("kept"), Bytes::from("dissolved")]);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_with_more_actors_than_a_clock_can_hold_keeps_its_members() {
+    fn a_set_with_very_many_actors_keeps_its_members() {
         let mut set = Siblings::default();
         for number in 1..=ACTORS_MAX as u32 + 1 {
             let content = PartContent::Member(Bytes::new(&number.to_be_bytes()));

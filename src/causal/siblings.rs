@@ -204,6 +204,10 @@ impl<V: Value> SiblingsOf<V> {
         holds(&self.versions, dot)
     }
 
+    fn is_replaced(&self, dot: Dot) -> bool {
+        self.clock.covers(dot) && !self.holds(dot) && !holds(&self.parts, dot)
+    }
+
     /// Returns whether `actor` wrote a version or a part of the key.
     pub fn has_actor(&self, actor: Actor) -> bool {
         let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
@@ -233,6 +237,9 @@ impl<V: Value> SiblingsOf<V> {
         if self.accepted.is_some() || other.accepted.is_some() {
             return !self.yields_to(other) && other.clock.floor() <= self.clock.floor();
         }
+        if self.overrules(other) {
+            return true;
+        }
         // If a version is present here but has already been replaced in `other`, a merge would drop it, which counts as
         // a change.
         let replaced = |dot: Dot, stands: bool| other.clock.covers(dot) && !stands;
@@ -242,23 +249,8 @@ impl<V: Value> SiblingsOf<V> {
                 .parts
                 .iter()
                 .any(|part| replaced(part.dot, holds(&other.parts, part.dot) || other.has_missed(part)))
-            && (self.done.knows(&other.done) || other.is_swept_by(self))
+            && (self.knows_requests(other) || other.is_swept_by(self))
             && !self.is_swept_by(other)
-    }
-
-    /// Returns whether `total` comes from an increment that was in flight when a sweep ended: the floor covers it,
-    /// and yet these siblings hold the total that it replaced. An ordinary merge would drop both totals.
-    fn has_missed(&self, total: &TypedPart) -> bool {
-        let is_total = |part: &TypedPart| matches!(part.content, PartContent::Counted(_));
-        let is_earlier = |part: &TypedPart| {
-            (part.dot.actor, &part.field) == (total.dot.actor, &total.field)
-                && part.dot < total.dot
-                && is_total(part)
-        };
-        is_total(total)
-            && total.dot.series() < self.clock.floor()
-            && !holds(&self.parts, total.dot)
-            && self.parts.iter().any(is_earlier)
     }
 
     /// Returns whether `other` shows that a sweep has removed this key along with its recent requests. Otherwise, two
@@ -493,10 +485,6 @@ impl Siblings {
         self.drop_attempts(done.doomed(|dot| other.is_replaced(dot) && !self.clock.covers(dot)));
     }
 
-    fn is_replaced(&self, dot: Dot) -> bool {
-        self.clock.covers(dot) && !self.holds(dot) && !holds(&self.parts, dot)
-    }
-
     fn drop_attempts(&mut self, mut doomed: Vec<Dot>) {
         if doomed.is_empty() {
             return;
@@ -559,10 +547,18 @@ impl Siblings {
             }
             return self.raise_floor(floor);
         }
+        if self.overrules(other) {
+            return;
+        }
+        if other.overrules(self) {
+            *self = other.to_owned();
+            return;
+        }
         if self.is_swept_by(other) {
             self.done = Done::EMPTY;
         } else if !other.is_swept_by(self) {
-            self.done.merge(&other.done);
+            let late: Vec<Dot> = self.missed_attempts(other).chain(other.missed_attempts(self)).collect();
+            self.done.merge_without(&other.done, &late);
         }
         self.versions.retain(|version| stays(version.dot, &other.versions, &other.clock));
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));
@@ -608,5 +604,6 @@ fn news<'a, T: Dotted>(theirs: &'a [T], our_clock: &Clock) -> impl Iterator<Item
     theirs.iter().filter(|one| !our_clock.covers(one.dot()))
 }
 
+mod late;
 #[cfg(test)]
 mod tests;

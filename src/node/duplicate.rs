@@ -48,7 +48,7 @@ impl DuplicateCheck {
         let mut check = DuplicateCheck::default();
         match acquaintances::find(own.node, store, disk) {
             Some(earlier) => check.doubt(&earlier, own),
-            None => acquaintances::save(own, store, disk),
+            None => _ = acquaintances::save(own, store, disk),
         }
         check
     }

@@ -13,6 +13,7 @@
 //! session whose lifetime is extended with every request therefore has only one entry.
 
 mod backlog;
+mod steady_clock;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,6 +25,7 @@ use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
 use crate::node::expiry::backlog::ExpiryBacklog;
+use crate::node::expiry::steady_clock::SteadyClock;
 use crate::node::fact::Fact;
 use crate::node::replica::store::weight;
 use crate::node::replica::{Replica, keyspace};
@@ -51,6 +53,7 @@ pub struct ExpiredKeys {
     open: BTreeMap<OpId, ExpiryStep>,
     pass: Option<ExpiryPass>,
     backlog: ExpiryBacklog,
+    clock: SteadyClock,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
     /// The limit on `open`. It grows with each quick success and shrinks otherwise, because operations that time out in
@@ -85,6 +88,9 @@ impl ExpiredKeys {
     /// Examines the next batch of index entries and returns read requests for the keys that this node should delete.
     /// The outcomes of these reads must be passed to [`ExpiredKeys::on_outcome`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
+        if self.is_clock_ahead(ctx) {
+            return Vec::new();
+        }
         let room = self.window(ctx).saturating_sub(self.open.len());
         if room == 0 || self.pass.is_none() && !self.open.is_empty() || replica.store.engine.is_full() {
             return Vec::new();
@@ -124,6 +130,14 @@ impl ExpiredKeys {
             }
         }
         reads
+    }
+
+    /// Returns whether the wall clock has recently jumped forwards, so that live values may appear to have expired.
+    fn is_clock_ahead(&mut self, ctx: &mut Context) -> bool {
+        let was_in_doubt = self.clock.is_in_doubt();
+        let steady = self.clock.read(ctx.now, ctx.config.clock_skew_max);
+        ctx.out.facts.extend((self.clock.is_in_doubt() && !was_in_doubt).then_some(Fact::ClockJumped));
+        steady < ctx.now.wall
     }
 
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
@@ -188,6 +202,7 @@ impl ExpiredKeys {
             _ => self.window(ctx).saturating_sub(1),
         };
         match outcome {
+            _ if self.is_clock_ahead(ctx) => None,
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);

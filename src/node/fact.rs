@@ -208,8 +208,7 @@ facts! {
     DamageRepaired = "damage_repaired",
     /// None of a key's replicas responded, so a non-replica node coordinated the write.
     StoodIn = "stood_in",
-    /// A write was rejected because its key's clock already contained the maximum number of actors. Only the actors
-    /// already in the clock can still write to the key.
+    /// A write or a hint was refused because it would have added an actor to a full clock.
     ClockFull = "clock_full",
     /// A request was rejected because the node was already coordinating the maximum number of requests.
     OperationsFull = "operations_full",
@@ -273,6 +272,8 @@ facts! {
     KeyFull = "key_full",
     /// A node's wall clock was set back so far that the node ignored the timestamp of its last write.
     ClockSetBack = "clock_set_back",
+    /// A node's wall clock jumped. After a forward jump, the node pauses the deletion of expired keys.
+    ClockJumped = "clock_jumped",
     /// A replica received data that it already had.
     DataKnown = "data_known",
     /// A hint was dropped or rejected because the node's hints had reached their total size limit.

@@ -121,7 +121,7 @@ impl Hints {
         // Requested hints are never dropped, because the coordinator may be relying on them.
         let since = if op == NO_REPLY { ctx.now.wall } else { LASTING };
         let position = if refused { None } else { self.keep(target, key, siblings, since, replica, ctx) };
-        if position.is_none() {
+        if position.is_none() && from == ctx.me() && op != NO_REPLY {
             replica.numbering.hint_gone(key);
         }
         match position {
@@ -232,6 +232,9 @@ impl Hints {
             }
         }
         let is_full = is_full(&self.index, ctx);
+        if is_full && self.index.older_than(LASTING).is_none() {
+            replica.refused_hint = Some(replica.refused_hint.map_or(size, |least| least.min(size)));
+        }
         if target == ctx.me() || is_full || replica.store.admit(siblings).is_err() {
             ctx.out.facts.extend(is_full.then_some(Fact::HintsFull));
             ctx.fact(Fact::HintDropped);
@@ -257,7 +260,9 @@ impl Hints {
     ) -> Option<Position> {
         match hint_store::save(&mut replica.store, target, key, siblings, since, ctx.disk) {
             Ok(Saved { bytes, since, position }) => {
+                let before = self.index.bytes();
                 self.index.insert(target, key.clone(), bytes, since);
+                replica.refused_hint.take_if(|_| self.index.bytes() < before);
                 ctx.fact(Fact::HintStored);
                 Some(position)
             }
@@ -443,6 +448,7 @@ impl Hints {
     fn remove(&mut self, target: NodeId, key: &Bytes, replica: &mut Replica) {
         self.index.remove(target, key);
         replica.numbering.hint_gone(key);
+        replica.refused_hint = None;
     }
 
     pub fn len(&self) -> usize {

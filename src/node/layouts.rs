@@ -44,12 +44,10 @@ pub fn adopt(
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
     remember_newcomers(history.newest(), shared, cluster, at, env);
-    if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
-        let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-        if at.dissolve(&history.newest().strong, ctx).is_err() {
-            // The disk is full, slow or unreadable. The next gossip from the other cluster triggers another attempt.
-            return Ok(());
-        }
+    let yields = cluster.yields_to(history) && env.placement_during(history, None).is_some();
+    if yields && !prepare_to_yield(history, shared, cluster, at, env)? {
+        // The next gossip from the other cluster triggers another attempt.
+        return Ok(());
     }
     if before.as_ref().is_some_and(|before| has_missed_transfer(before, history, shared, cluster, at, env)) {
         // The loss must be on disk before the layout is. Otherwise, the floor would extend to slots that this node has
@@ -69,6 +67,7 @@ pub fn adopt(
         }
         // This node may have belonged to the other cluster and then lost its disk, so it starts a new incarnation.
         Adopted::OtherCluster => {
+            at.coordinator.suspended_until = None;
             life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
         }
         Adopted::News if shared.identity.joins(history.newest()) => {
@@ -89,6 +88,36 @@ pub fn adopt(
     }
     look_again(shared, env);
     Ok(())
+}
+
+/// Prepares this node's data and identity for the cluster of `history`. Returns false if the disk is full, slow or
+/// unreadable.
+fn prepare_to_yield(
+    history: &History,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> Result<bool, DiskError> {
+    let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+    if !ctx.disk.responds() || at.dissolve(&history.newest().strong, ctx).is_err() {
+        return Ok(false);
+    }
+    if shared.identity.loss().is_some() {
+        return Ok(true);
+    }
+    // A crash just after the adoption must not leave a member that believes it has the other cluster's data.
+    match life::begin_after_loss(
+        shared.identity.generation,
+        cluster.newest_series(),
+        shared,
+        cluster,
+        at,
+        env,
+    ) {
+        Err(DiskError::Full) => Ok(false),
+        begun => begun.map(|()| true),
+    }
 }
 
 /// Makes the members' descriptions durable if `next` admits a node. A layout does not contain addresses. If a crash

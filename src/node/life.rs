@@ -190,7 +190,7 @@ pub fn settle(
     env: &mut Env,
 ) -> Result<(), DiskError> {
     at.replica.store.engine.note_free(env.usage.free);
-    if !at.replica.store.engine.is_full() {
+    if !at.replica.store.engine.is_full() || at.repair.table.needs_new_life() {
         note_loss(shared, &mut at.replica, env)?;
     }
     if at.repair.rebuild.has_ended(durable) && complete(shared, &mut at.replica, env)? {
@@ -215,7 +215,10 @@ fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
     let (identity, numbering) = (&mut shared.identity, &mut replica.numbering);
     let Some(loss) = numbering.loss() else { return Ok(()) };
     let recorded = match loss {
-        OwnLoss::Certain => identity::renew(identity, numbering.draw_life(), env.disk),
+        OwnLoss::Certain => {
+            let life = numbering.draw_life();
+            replica.store.engine.with_reserve(env.disk, |disk| identity::renew(identity, life, disk))
+        }
         OwnLoss::Possible => identity::doubt(identity, numbering.sure_since(), env.disk),
     };
     match recorded {

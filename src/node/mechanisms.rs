@@ -55,12 +55,20 @@ impl Mechanisms {
             ctx.fact(Fact::OutdatedRefused);
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
         }
+        if self.is_suspended(ctx) && from != ctx.me() && exposes_data(&message) {
+            return;
+        }
         observe(sender, &message, ctx);
         if let Some(message) =
             left_out::screen(from, message, self.repair.sweep.progress(), &mut self.replica.store, ctx)
         {
             self.dispatch(sender, message, ctx);
         }
+    }
+
+    /// Returns whether this node is partway through [yielding](Mechanisms::dissolve) to another cluster.
+    fn is_suspended(&self, ctx: &Context) -> bool {
+        Some(ctx.now.mono) < self.coordinator.suspended_until
     }
 
     fn dispatch(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
@@ -143,6 +151,7 @@ impl Mechanisms {
                 self.repair.round(&mut self.replica, ctx);
                 self.hints.find(&mut self.replica, ctx);
             }
+            Timer::Handoff if self.is_suspended(ctx) => {}
             Timer::Handoff => self.hints.round(&mut self.replica, ctx),
             Timer::Expiry => {
                 for (op, read) in self.expiry.round(&mut self.replica, ctx) {
@@ -222,10 +231,8 @@ impl Mechanisms {
             return Err(StoreError::Overloaded);
         }
         // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
-        let until = self
-            .coordinator
-            .suspended_until
-            .unwrap_or(ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis));
+        let pause = ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis);
+        let until = self.coordinator.suspended_until.unwrap_or(pause);
         let must_wait = |replica: &Replica, ctx: &mut Context| {
             ctx.now.mono < until && replica.store.engine.may_pass(ctx.disk)
         };
@@ -237,9 +244,13 @@ impl Mechanisms {
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
         self.hints.leave_cluster();
-        dissolve::prepare(due, strong, &mut self.hints, &mut self.replica, ctx)?;
-        self.coordinator.suspended_until = None;
-        Ok(())
+        let before = self.replica.store.appended();
+        let prepared = dissolve::prepare(due, strong, &mut self.hints, &mut self.replica, ctx);
+        if self.replica.store.appended() > before {
+            // A renumbered counter that met its original would count twice.
+            self.coordinator.suspended_until = Some(pause);
+        }
+        prepared
     }
 
     /// Adapts the mechanisms when the layouts in force change.
@@ -314,6 +325,20 @@ fn is_outdated(sender: Sender, message: &Message, placement: &Placement) -> bool
         Message::List { range, .. } => list::runs(placement, range.from.0, range.to).any(is_moved),
         _ => message.for_quorum().map(|key| slot_of(key)).is_some_and(is_moved),
     }
+}
+
+/// Returns whether handling `message` could mix this node's data with the sender's.
+fn exposes_data(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::Store { .. }
+            | Message::Fetch { .. }
+            | Message::Stored { .. }
+            | Message::Hint { .. }
+            | Message::Register { .. }
+            | Message::Exchange(_)
+            | Message::Tagged(..)
+    )
 }
 
 /// Records what a message reveals about its sender's health and about this node's load.

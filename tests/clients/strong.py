@@ -102,7 +102,8 @@ refused("script without the prefix", lambda: add(keys=[f"s:{RUN}"], args=[21]))
 refused("script with two keys", lambda: r.eval("return 1", 2, "strong:a", "strong:b"))
 
 revision = int(r.execute_command("KV.CAS", f"strong:r:{RUN}", 0, "first"))
-check("KV.CAS", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "second"), lambda new: new > revision)
+check("KV.CAS", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "second"),
+      lambda new: int(new) > revision)
 check("KV.CAS with a stale revision", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "third"), None)
 
 settings.configure(CACHES={"default": {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::NodeId;
-use kvsim::base::limits::ACTORS_MAX;
+use kvsim::base::limits::ACTORS_MERGED_MAX;
 use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::clock::Clock;
 use kvsim::causal::dot::{Actor, Dot};
@@ -212,7 +212,7 @@ fn a_write_to_a_key_with_a_full_clock_is_rejected() {
     let mut table = Table::new(3);
     let actor = |epoch| Actor { node: NodeId(9), epoch };
     let mut clock = Clock::EMPTY;
-    (0..ACTORS_MAX as u32).for_each(|epoch| clock.record(Dot { actor: actor(epoch), counter: 1 }));
+    (0..ACTORS_MERGED_MAX as u32).for_each(|epoch| clock.record(Dot { actor: actor(epoch), counter: 1 }));
     let mut siblings = Siblings::default();
     siblings.write(actor(0), &clock, WallTime(0), Some(Bytes::from("value")));
     let siblings = std::sync::Arc::new(siblings);
@@ -222,7 +222,7 @@ fn a_write_to_a_key_with_a_full_clock_is_rejected() {
         let message = Message::Store { op: kvsim::base::id::OpId(0), key, siblings, early: false };
         table.step(node, Input::Peer { from, message });
     }
-    let refused = Rejection::Actors { max: ACTORS_MAX as u32 };
+    let refused = Rejection::Actors { max: ACTORS_MERGED_MAX as u32 };
     assert_eq!(table.put(1, "key", "more"), Some(Outcome::Rejected(refused)));
     assert_eq!(table.get(2, "key").0, ["value"]);
 }

@@ -51,6 +51,49 @@ fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
 }
 
 #[test]
+fn a_start_without_enough_descriptors_does_not_blame_the_directory() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "");
+    // The limit determines which step of the startup fails.
+    for files in 12..32 {
+        node.start_with(|command| limit(command, &format!("-n {files}")));
+        eventually("an outcome", || (!node.is_running() || node.log().contains("serving")).then_some(()));
+        node.kill();
+        if node.log().contains("serving") {
+            break;
+        }
+    }
+    let log = node.log();
+    assert!(log.contains("kvnode: too many open files"));
+    assert!(!log.contains("must be replaced") && !log.contains("set `data`"));
+    node.start();
+    assert_eq!(node.connect().insist(&["SET", "k", "v"]), Value::from("OK"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_that_runs_out_of_descriptors_says_so_and_keeps_its_data() {
+    use rustix::process::{Pid, prlimit};
+
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "storage.memtable_bytes = 8388608");
+    node.start();
+    let (mut client, large) = (node.connect(), "x".repeat(100_000));
+    client.insist(&["SET", "k", "v"]);
+    let none = Rlimit { current: Some(0), maximum: Some(0) };
+    prlimit(Some(Pid::from_child(node.process())), Resource::Nofile, none).expect("a limit can be lowered");
+    // A full memtable requires a new log.
+    let fails =
+        |key: u32| client.call_or_closed(&["SET", &key.to_string(), &large]) != Some(Value::from("OK"));
+    assert!((0..500).any(fails));
+    eventually("an exit", || (!node.is_running()).then_some(()));
+    assert!(node.log().contains("kvnode: too many open files") && !node.log().contains("the disk failed"));
+    node.kill();
+    node.start();
+    assert_eq!(node.connect().insist(&["GET", "k"]), Value::from("v"));
+}
+
+#[test]
 fn a_low_open_file_limit_reduces_the_maximum_number_of_clients() {
     let scratch = Scratch::new();
     let mut node = node(&scratch, "");

@@ -81,6 +81,23 @@ fn verify_reports_a_missing_or_damaged_identity_or_layout_for_each_member() {
 }
 
 #[test]
+fn verify_does_not_vouch_for_the_end_of_a_truncated_log() {
+    let scratch = Scratch::new();
+    let data = stopped(&scratch, 1).data();
+    let text = || kvsim::real::tools::data::look(&data, true, false).expect("the files are readable").text;
+    assert!(text().ends_with("verified\nsound\n"), "{}", text());
+    let log = file(&data, "wal");
+    let whole = fs::read(&log).expect("a file");
+    // The log may be padded with zeros.
+    let last = whole.iter().rposition(|&byte| byte != 0).expect("the log has content");
+    for len in [last, last / 2] {
+        fs::write(&log, &whole[..len]).expect("the file is writable");
+        assert!(verify(&data)["advice"].to_string().contains("If the node did stop cleanly"), "{}", text());
+        assert!(text().ends_with("the end of the log cannot be verified\n"), "{}", text());
+    }
+}
+
+#[test]
 fn a_node_that_has_not_joined_a_cluster_is_sound_without_a_layout() {
     let scratch = Scratch::new();
     let ports = free_ports(3);

@@ -105,10 +105,13 @@ impl Node {
         process.wait().expect("the node should exit");
     }
 
+    pub fn process(&self) -> &Child {
+        self.process.as_ref().expect("the node should be running")
+    }
+
     /// Sends a signal, such as `-STOP`, to the process.
     pub fn signal(&self, name: &str) {
-        let pid = self.process.as_ref().expect("the node should be running").id().to_string();
-        signal(name, &pid);
+        signal(name, &self.process().id().to_string());
     }
 
     /// Sends SIGTERM and returns the exit status.

@@ -62,13 +62,15 @@ fn a_retried_write_is_applied_once_and_only_a_per_request_option_weakens_a_read(
     for line in ["SADD strong:set member", "HSET strong:map field value"] {
         assert!(is_error(&call(client, line), "REJECTED a strong key holds a single string"), "{line}");
     }
-    let Value::Integer(revision) = call(client, "KV.CAS strong:gone 0 value") else { panic!("no revision") };
+    let number = |reply| match reply {
+        Value::Text(text) => text.parse::<u64>().expect("a revision"),
+        other => panic!("no revision: {other:?}"),
+    };
+    let revision = number(call(client, "KV.CAS strong:gone 0 value"));
     for other in [revision - 1, revision + 1] {
         assert_eq!(call(client, &format!("KV.CAD strong:gone {other}")), Value::Null);
     }
-    assert!(
-        matches!(call(client, &format!("KV.CAD strong:gone {revision}")), Value::Integer(next) if next > revision)
-    );
+    assert!(number(call(client, &format!("KV.CAD strong:gone {revision}"))) > revision);
     assert_eq!(call(client, "GET strong:gone"), Value::Null);
 
     nodes[1..].iter_mut().for_each(Node::kill);

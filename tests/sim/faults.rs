@@ -333,3 +333,16 @@ fn without_a_budget_a_predicted_loss_is_counted_but_is_not_a_finding() {
     let durable = ended.checks.iter().find(|check| check.name == "durable").expect("it was checked");
     assert!(durable.ok && durable.detail.contains("as predicted"), "{durable:?}");
 }
+
+#[test]
+fn the_conviction_of_a_node_that_must_serve_is_a_failure() {
+    let ended = ended(
+        r#"
+        [expect]
+        served = { from = "2s", nodes = ["n2", "n3", "n4", "n5"] }
+        [[fault]]
+        partition = { at = "3s", for = "6s", groups = [["n3"]] }
+        "#,
+    );
+    assert!(format!("{:?}", ended.reasons).contains("although both are healthy"), "{:?}", ended.reasons);
+}

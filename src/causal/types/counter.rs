@@ -79,8 +79,7 @@ impl<'a> Counter<'a> {
             return None;
         }
         let sum: i128 = live.iter().map(|(actor, counted)| counted.total - self.cleared_total(actor)).sum();
-        let twice: i128 =
-            live.iter().flat_map(|(actor, _)| self.counted_by_others(actor)).map(|s| i128::from(s.by)).sum();
+        let twice = self.counted_twice();
         let returned = live.iter().flat_map(|(actor, counted)| {
             counted.recent.iter().filter(|step| self.is_subtracted_twice(actor, step))
         });
@@ -146,6 +145,17 @@ impl<'a> Counter<'a> {
         let elsewhere =
             |step: &&Step| smaller().any(|other| self.steps(other).any(|twin| twin.id == step.id));
         self.steps(actor).filter(elsewhere).copied().collect()
+    }
+
+    /// Returns the sum of [`Counter::counted_by_others`] over all actors, without comparing each pair of steps.
+    fn counted_twice(&self) -> i128 {
+        if self.counted.len() < 2 {
+            return 0;
+        }
+        let mut first = BTreeMap::new();
+        let steps = self.live().flat_map(|(actor, _)| self.steps(actor).map(move |step| (actor, step)));
+        let repeated = steps.filter(|&(actor, step)| *first.entry(step.id).or_insert(actor) != actor);
+        repeated.map(|(_, step)| i128::from(step.by)).sum()
     }
 
     /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also

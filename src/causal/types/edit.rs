@@ -279,10 +279,10 @@ impl Siblings {
             }
             Update::Expire(until) => {
                 let live = !self.holds_all().is_empty();
+                self.take_parts(field, |part| matches!(part.content, PartContent::Expires(_)));
                 // The change applies only to versions with earlier stamps, and their coordinator's clock may be ahead.
                 let stamp = write.stamp.max(WallTime(self.last_stamp().0.saturating_add(1)));
                 let write = Write { stamp, ..write };
-                self.take_parts(field, |part| matches!(part.content, PartContent::Expires(_)));
                 let dot = live.then(|| self.leave(write, field, PartContent::Expires(*until)));
                 Ok((dot, i64::from(live)))
             }

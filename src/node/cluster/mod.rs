@@ -22,6 +22,7 @@ pub mod unfinished;
 pub mod witness;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Address, NodeId};
@@ -96,7 +97,7 @@ pub struct Cluster {
     orders: Orders,
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
-    met: Vec<Card>,
+    met: BTreeMap<NodeId, Card>,
     /// The number of gossip rounds that this node has spent without a layout.
     forming: u32,
     /// The earliest time at which this node may found a cluster.
@@ -162,7 +163,7 @@ impl Cluster {
             unfinished: Unfinished::default(),
             orders: Orders::default(),
             scaling: Scaling::default(),
-            met: Vec::new(),
+            met: BTreeMap::new(),
             links: Links::default(),
             forming: 0,
             founds_from: Instant::ZERO,
@@ -209,7 +210,7 @@ impl Cluster {
 
     /// Writes the descriptions of new or restarted members to the log.
     pub fn remember_members(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        self.met.drain(..).for_each(|card| acquaintances::save(&card, store, disk));
+        self.met.retain(|_, card| !acquaintances::save(card, store, disk));
     }
 
     /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
@@ -390,7 +391,7 @@ impl Cluster {
         for change in changes {
             match change {
                 Change::Joined(card) => {
-                    self.met.push(card.clone());
+                    self.met.insert(card.node, card.clone());
                     self.seeds.iter_mut().for_each(|seed| seed.hear_of(card));
                     out.addresses.push((card.node, card.address.clone()));
                 }
@@ -506,7 +507,6 @@ impl Cluster {
         let is_other = self.layout().version > 0 && self.layout().founding != placement.id().founding;
         if is_other {
             notes.surplus = Surplus::Unknown;
-            env.out.facts.push(Fact::ClusterYielded);
         }
         match notes.save(env.disk) {
             Ok(()) => {}
@@ -514,6 +514,7 @@ impl Cluster {
             Err(DiskError::Full) => return Ok(Adopted::Unsaved),
             Err(error) => return Err(error),
         }
+        env.out.facts.extend(is_other.then_some(Fact::ClusterYielded));
         let was_member = self.may_vote(identity);
         if self.view.own_standing().join == Join::Spare && was_member != is_member(placement.layout()) {
             env.out.facts.push(if was_member { Fact::SpareReleased } else { Fact::SpareJoined });

@@ -27,8 +27,9 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
 use crate::storage::{OnDamage, Position};
 
-/// The number of its own generations that a node remembers. Marks from older generations are ignored.
-const RUNS_MAX: usize = 16;
+/// The number of its own generations that a node remembers. Marks from older generations are ignored, so the number
+/// must outlast a crash loop.
+const RUNS_MAX: usize = 256;
 /// The number of gossip rounds for which a new mark waits to share a sync with another write.
 const QUIET_ROUNDS: u8 = 4;
 
@@ -219,13 +220,13 @@ mod tests {
     fn a_loss_is_detected_only_once() {
         let mut identity = Bench::new(3).shared.identity;
         let mut runs = Runs::default();
-        for count in 1..=40 {
+        for count in 1..=400 {
             identity.generation = Generation::nth(count);
             runs.begin(&identity, Position(count.into()));
         }
-        assert!(runs.starts.len() == RUNS_MAX && runs.lack(mark(39, 0, 99)));
-        (identity.generation, identity.birth) = (Generation::nth(41), identity.birth + 1);
-        runs.begin(&identity, Position(41));
-        assert!(!runs.lack(mark(39, 0, 99)));
+        assert!(runs.starts.len() == RUNS_MAX && runs.lack(mark(399, 0, 999)));
+        (identity.generation, identity.birth) = (Generation::nth(401), identity.birth + 1);
+        runs.begin(&identity, Position(401));
+        assert!(!runs.lack(mark(399, 0, 999)));
     }
 }

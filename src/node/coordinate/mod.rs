@@ -62,7 +62,7 @@ pub struct Coordinator {
     /// the replicas may refuse its requests.
     pub(in crate::node) outdated_until: Instant,
     /// The time until which this node rejects all requests, because its cluster has to yield to another one but read
-    /// errors are delaying the hand-over.
+    /// errors or refused writes are delaying the hand-over.
     pub(in crate::node) suspended_until: Option<Instant>,
 }
 

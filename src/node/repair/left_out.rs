@@ -91,12 +91,24 @@ fn is_overtaken_proposal(
     ctx: &mut Context,
 ) -> bool {
     let RegisterAsk::Accept(state) = ask else { return false };
-    let is_in_sweep = |version: &Version| (sweep.known..sweep.delivered).contains(&version.dot.series());
+    let delivered = delivered_before_restart(key, sweep, ctx).max(sweep.delivered);
+    let is_in_sweep = |version: &Version| (sweep.known..delivered).contains(&version.dot.series());
     state.versions().iter().any(|version| version.value.is_some() && is_in_sweep(version))
         && ctx.placement.is_some_and(|placement| !placement.gains(ctx.me(), slot_of(key)))
         && store.look_at(key, ctx.disk, |held| {
             held.is_empty() || held.is_deleted() && held.ballot() < state.ballot()
         }) != Ok(false)
+}
+
+/// Returns an upper bound on the series for which an earlier run of this node has compared `key`. A restart resets this
+/// node's progress, but no comparison starts until the other replicas have delivered their hints as well.
+fn delivered_before_restart(key: &[u8], sweep: SweepProgress, ctx: &Context) -> u32 {
+    let previous_series = ctx.identity.series.saturating_sub(1);
+    // Until the node is sure of its series, it may not have heard from any other.
+    let Some(placement) = ctx.placement.filter(|_| sweep.numbered > 0) else { return previous_series };
+    let reported =
+        placement.replicas(slot_of(key)).iter().map(|&node| ctx.view.standing(node).sweep.delivered);
+    reported.max().unwrap_or_default().min(previous_series)
 }
 
 /// Returns this replica's copy of a key, including its floor, if `news` lies entirely below that floor. The replica
@@ -124,5 +136,29 @@ fn refusal(message: &Message) -> Option<(&Siblings, Message)> {
             RegisterAsk::Look | RegisterAsk::Promise(_) => None,
         },
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::RequestId;
+    use crate::causal::dot::{Actor, Write, base_of_series};
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn the_request_of_a_former_member_is_recorded_only_before_the_comparison() {
+        let (from, mut siblings) = (NodeId(9), Siblings::default());
+        let (actor, id) = (Actor::of_life(from, 0), Some(RequestId { client: 1, number: 1 }));
+        siblings.put(Write { actor, above: base_of_series(1, 0), stamp: Default::default(), id }, None, None);
+        let store =
+            Message::Store { op: NO_REPLY, key: "key".into(), siblings: siblings.into(), early: false };
+        for (compared, recorded) in [(1, 1), (2, 0)] {
+            let sweep = SweepProgress { numbered: 2, delivered: 2, compared, known: 1 };
+            let screened =
+                Bench::new(3).act(|replica, ctx| screen(from, store.clone(), sweep, &mut replica.store, ctx));
+            let Some(Message::Store { siblings, .. }) = screened else { panic!("{screened:?}") };
+            assert_eq!(siblings.done().entries().len(), recorded);
+        }
     }
 }

@@ -66,6 +66,12 @@ impl SurplusRemoval {
         while budget > 0 {
             let is_concerned = |slot: &Slot| surplus == Surplus::Unknown || !placement.owns(ctx.me(), *slot);
             let Some(slot) = replica.store.forest.slots_from(self.next.0).find(is_concerned) else {
+                // Once the hand-over has ended, a restart would treat the keys of any lost hints as ordinary surplus.
+                if surplus == Surplus::Unknown
+                    && !(ctx.disk.responds() && replica.store.engine.sync_now(ctx.disk).is_ok())
+                {
+                    return false;
+                }
                 self.next = Place::default();
                 return true;
             };

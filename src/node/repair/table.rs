@@ -62,6 +62,8 @@ pub struct TableRepair {
     age: DamageAge,
     /// The last table that this node has reported as beyond repair.
     reported: Option<u64>,
+    /// The last table for which this node has switched to new actors.
+    renewed_for: Option<u64>,
     /// Whether the damage includes read errors, which may be transient.
     may_pass: bool,
     pub(in crate::node) reindex: Reindex,
@@ -200,8 +202,10 @@ impl TableRepair {
             return;
         }
         let durable = replica.store.engine.durable();
-        if job.fenced.is_some_and(|fenced| fenced > durable) {
-            return; // Encoding the entries is slow, so it is skipped until the fence is durable.
+        if job.fenced.is_some_and(|fenced| fenced > durable)
+            || self.renewed_for == Some(job.suspect.table) && replica.numbering.loss().is_some()
+        {
+            return; // Encoding the entries is slow, so it is skipped until the fence and the new life are durable.
         }
         let Some(entries) = job.entries(is_patient, ctx) else { return };
         let prepare = || {
@@ -220,9 +224,12 @@ impl TableRepair {
         if self.check_again(replica, ctx) {
             return;
         }
+        if self.renewed_for.replace(suspect.table) != Some(suspect.table) {
+            // A crash must not leave the new table together with the old actors.
+            return replica.numbering.end_life();
+        }
         match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
             Ok(()) => {
-                replica.numbering.end_life();
                 ctx.fact(Fact::RewriteStarted);
                 ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
             }
@@ -233,6 +240,11 @@ impl TableRepair {
                 ctx.fact(Fact::RepairRestarted);
             }
         }
+    }
+
+    /// Returns whether the rewrite depends on a new life, which must then be recorded even if the disk is full.
+    pub fn needs_new_life(&self) -> bool {
+        self.task.as_ref().is_some_and(|job| self.renewed_for == Some(job.suspect.table))
     }
 
     /// Returns the replicas that have not sent all their data yet, or `None` if no table is under repair.

@@ -322,6 +322,7 @@ impl Transfer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::testing::Bench;
 
     #[test]
     fn the_least_busy_sources_take_turns() {
@@ -329,5 +330,16 @@ mod tests {
         let chosen = [0, 1, 2].map(|turn| choose(able.into_iter().collect(), Slot(turn * STRETCH)));
         assert_eq!(chosen, [2, 3, 2].map(|node| Some(NodeId(node))));
         assert_eq!(choose(PerReplica::new(), Slot(0)), None);
+    }
+
+    #[test]
+    fn a_retry_waits_twice_as_long_as_the_last_page_took() {
+        Bench::new(3).act(|_, ctx| {
+            let (asked, took) = (ctx.now.mono, ctx.config.gossip_every);
+            let mut source =
+                TransferSource { asked, took, awaited: Some(asked), ..TransferSource::default() };
+            source.await_page(ctx);
+            assert_eq!(source.due, asked + took.saturating_mul(2));
+        });
     }
 }

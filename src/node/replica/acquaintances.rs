@@ -39,8 +39,7 @@ pub fn find(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Option<Card
     keyspace::decode_value(&value).ok().filter(Card::is_valid)
 }
 
-/// Persists a member's description. If the write fails, this node has to relearn the description after its next
-/// restart.
-pub fn save(card: &Card, store: &mut Store, disk: &mut dyn Disk) {
-    let _ = store.write(&keyspace::member_key(card.node), card, disk);
+/// Persists a member's description. Returns whether the write succeeded.
+pub fn save(card: &Card, store: &mut Store, disk: &mut dyn Disk) -> bool {
+    store.write(&keyspace::member_key(card.node), card, disk).is_ok()
 }

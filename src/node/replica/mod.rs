@@ -27,6 +27,7 @@ use alloc::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
+use crate::base::limits::ACTORS_MAX;
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
@@ -59,6 +60,8 @@ pub struct Replica {
     pub(in crate::node) store: Store,
     pub(in crate::node) numbering: Numbering,
     pub(in crate::node) completeness: Completeness,
+    /// The size of the smallest hint that has exceeded the limit on hints since their total size last fell.
+    pub(in crate::node) refused_hint: Option<usize>,
     queue: DurableQueue,
     jobs: JobPace,
     /// The log position of the latest write by this node's spare actor.
@@ -83,6 +86,7 @@ impl Replica {
             store,
             numbering,
             completeness,
+            refused_hint: None,
             queue,
             jobs,
             last_spare,
@@ -107,7 +111,8 @@ impl Replica {
     ) {
         // A request that needs no reply is never refused here: it takes up no space in the queue, and the engine limits
         // its own pending work.
-        let refused = op != NO_REPLY && self.is_backlogged(from, ctx);
+        let refused = op != NO_REPLY
+            && (self.is_backlogged(from, ctx) || self.must_await_sweep(from, key, siblings, ctx));
         let merged = if refused { Err(StoreError::Overloaded) } else { self.merge(key, siblings, ctx) };
         match merged {
             Ok(Merged { position, changed, beside, .. }) if op != NO_REPLY => {
@@ -138,6 +143,25 @@ impl Replica {
                 }
             }
         }
+    }
+
+    /// Returns whether `news` would add a stand-in's actor to a full clock while an absent member blocks all sweeps. A
+    /// stand-in keeps its actor for as long as it keeps its hint, so a refusal stops the clock from growing.
+    fn must_await_sweep(&mut self, from: NodeId, key: &[u8], news: &Siblings, ctx: &mut Context) -> bool {
+        let guests =
+            || news.clock().entries().iter().map(|entry| entry.actor).filter(|actor| actor.is_guest());
+        // A clock that is already full is being copied from another replica.
+        let must_wait = news.clock().len() < ACTORS_MAX
+            && guests().next().is_some()
+            && ctx.placement.is_some_and(|placement| {
+                !placement.owns(from, slot_of(key))
+                    && !placement.layout().nodes().all(|node| ctx.usable(node))
+            })
+            && self.store.look_at(key, ctx.disk, |held| {
+                held.clock().len() >= ACTORS_MAX && !guests().all(|actor| held.clock().names(actor))
+            }) == Ok(true);
+        ctx.out.facts.extend(must_wait.then_some(Fact::ClockFull));
+        must_wait
     }
 
     /// Replies with a key's stored siblings. If `digest` is set and the values are large, the reply contains only the
@@ -225,6 +249,18 @@ impl Replica {
             self.numbering.note_missing(missing);
         }
         merged
+    }
+
+    /// Returns an error if this node is known to be unable to store `siblings` as a hint.
+    pub fn admit_hint(&mut self, key: &[u8], siblings: &Siblings) -> Result<(), StoreError> {
+        let exceeds_limit = self.refused_hint.is_some_and(|size| key.len() + siblings.value_bytes() >= size);
+        if self.store.engine.is_full() {
+            Err(StoreError::Full)
+        } else if exceeds_limit || self.store.engine.is_behind() {
+            Err(StoreError::Overloaded)
+        } else {
+            self.store.admit(siblings)
+        }
     }
 
     /// Records that this node has assigned `dot` to a write and logged the write at `position`.
@@ -344,6 +380,9 @@ impl Replica {
     /// stored only in a table, damage could destroy them permanently. A damaged log, by contrast, makes the node
     /// refetch all its data.
     pub fn carry_notes(&mut self, disk: &mut dyn Disk) {
+        if self.store.fence.is_unrecorded && !self.store.engine.is_full() {
+            fence::load(&mut self.store, disk).ok();
+        }
         let engine = &mut self.store.engine;
         if !self.are_notes_logged && !engine.is_full() {
             self.are_notes_logged = keyspace::IRREPLACEABLE.iter().all(|key| match engine.get(key, disk) {

@@ -383,10 +383,10 @@ impl Numbering {
     }
 
     /// Returns the actor for the next write to a key that this node does not replicate. `known` is the clock of this
-    /// node's hints for the key, joined with the clock in the client's context.
+    /// node's hints for the key.
     ///
-    /// The node deletes a hint after handing it off, and the client's context may predate the handed-off write, so
-    /// `known` may be missing dots that have already been used. The node reuses its last actor only if it still holds a
+    /// The node deletes a hint after handing it off, so `known` may be missing dots that have already been used.
+    /// The node reuses its last actor only if it still holds a
     /// hint for the key and if `known` covers the last dot and includes that dot's actor. Otherwise, the write gets a
     /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both actors
     /// were chosen during the same run.)

@@ -4,6 +4,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::base::time::{Instant, Now, WallTime};
 
+/// The start of 2025. A clock that shows an earlier time has not been set.
+const EARLIEST: WallTime = WallTime(1_735_689_600_000_000_000);
+pub const UNSET: &str = "the system clock shows a date before 2025, which would corrupt expiry times: \
+    set the clock, or wait for NTP";
+
+/// Returns whether the system clock appears to have been set.
+pub fn is_set() -> bool {
+    wall() >= EARLIEST
+}
+
 /// The node's wall clock and monotonic clock. The monotonic clock starts at zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
@@ -30,8 +40,7 @@ impl Clock {
     }
 }
 
-/// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date. Timestamps serve only to
-/// break ties between concurrent writes, so an incorrect clock does not cause writes to be lost.
+/// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date.
 pub fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))

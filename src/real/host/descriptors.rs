@@ -1,5 +1,9 @@
 //! The process's open-file limit.
 
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
@@ -51,9 +55,58 @@ fn share(limit: u64, clients: usize, members: u16) -> Allowed {
     }
 }
 
+/// The message for a file that could not be opened for lack of a descriptor.
+pub const SHORTAGE: &str = "too many open files. This is not a disk failure: raise the open-file limit (`ulimit -n`, \
+    LimitNOFILE in systemd, or `fs.file-max` for the whole system) and restart the node with the same data directory";
+
+/// The causes of this process's disk errors. The limit applies to the whole process, so the members share the record.
+pub static CAUSES: Causes = Causes::new();
+
+/// Remembers why file operations failed, because the node sees only a generic I/O error.
+#[derive(Debug)]
+pub struct Causes {
+    shortage: AtomicBool,
+    other: AtomicBool,
+}
+
+impl Causes {
+    const fn new() -> Causes {
+        Causes { shortage: AtomicBool::new(false), other: AtomicBool::new(false) }
+    }
+
+    /// Records `error`. Logs the first shortage, because the node keeps running if only reads fail.
+    pub fn note(&self, error: &io::Error) {
+        if !is_shortage(error) {
+            self.other.store(true, Ordering::Relaxed);
+        } else if !self.shortage.swap(true, Ordering::Relaxed) {
+            warn!("cannot open a data file: {SHORTAGE}");
+        }
+    }
+
+    /// Returns whether a lack of descriptors explains all the errors so far.
+    pub fn is_only_shortage(&self) -> bool {
+        self.shortage.load(Ordering::Relaxed) && !self.other.load(Ordering::Relaxed)
+    }
+}
+
+/// Returns whether `error` means that the process or the system has run out of file descriptors.
+pub fn is_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shortage_does_not_hide_a_failed_disk() {
+        let causes = Causes::new();
+        assert!(!causes.is_only_shortage());
+        for (errno, expected) in [(Errno::NFILE, true), (Errno::IO, false), (Errno::MFILE, false)] {
+            causes.note(&errno.into());
+            assert_eq!(causes.is_only_shortage(), expected, "{errno}");
+        }
+    }
 
     #[test]
     fn connections_leave_descriptors_for_files() {

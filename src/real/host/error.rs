@@ -4,11 +4,16 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use crate::disk::DiskError;
 use crate::node::open::OpenError;
+use crate::node::outbox::Halt;
 use crate::real::host::advice::Prospects;
+use crate::real::host::clock;
+use crate::real::host::descriptors::{self, CAUSES, SHORTAGE};
 use crate::real::host::folder::FolderError;
 use crate::real::host::owner::Ended;
 use crate::real::host::socket::ListenError;
+use crate::storage;
 
 /// The reason a node exited or failed to start.
 #[derive(Debug)]
@@ -21,15 +26,38 @@ pub enum ServeError {
         prospects: Prospects,
     },
     Ended(Ended),
+    /// The system clock has not been set.
+    Clock,
     /// The operating system failed to provide a resource, such as a thread or random numbers.
     System(io::Error),
+}
+
+impl ServeError {
+    /// Returns whether the node lacked a descriptor for a data file. The usual advice would then have the operator
+    /// replace an intact directory.
+    fn is_shortage(&self) -> bool {
+        match self {
+            ServeError::Folder(FolderError::Io { error, .. }) => descriptors::is_shortage(error),
+            ServeError::Ended(Ended::Halted(Halt::Storage(DiskError::Io)))
+            | ServeError::Open {
+                error:
+                    OpenError::Disk(DiskError::Io)
+                    | OpenError::Storage(storage::OpenError::Disk(DiskError::Io))
+                    | OpenError::Scan(_),
+                ..
+            } => CAUSES.is_only_shortage(),
+            _ => false,
+        }
+    }
 }
 
 impl fmt::Display for ServeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            _ if self.is_shortage() => f.write_str(SHORTAGE),
             ServeError::Listen(error) => error.fmt(f),
             ServeError::Folder(error) => error.fmt(f),
+            ServeError::Clock => f.write_str(clock::UNSET),
             ServeError::Open { error, folder, prospects } => {
                 write!(
                     f,

@@ -52,6 +52,11 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 slots = ?look.status().hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),
                 "one slot accounts for most of this node's load; more members will not help: spread it over more keys"
             ),
+            Fact::ClockJumped => {
+                warn!(
+                    "the system clock has jumped: if it is wrong, correct it, because expiry times depend on it"
+                );
+            }
             Fact::SweepOverdue => warn!(
                 waits_for = %look.sweep_waits_for().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
                 "deleted keys have not been swept for a day or more: see `kvnode cluster status`"

@@ -22,7 +22,7 @@ use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
-use crate::real::host::{descriptors, first_seed, folder};
+use crate::real::host::{clock, descriptors, first_seed, folder};
 use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
@@ -41,6 +41,9 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 /// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
 /// directory before opening any data file, and checks which node owns the data before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
+    if !clock::is_set() {
+        return Err(ServeError::Clock);
+    }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let process = Process::start(config).await?;

@@ -77,7 +77,10 @@ fn conditional(met: Met, outcome: Outcome) -> Result<Value, String> {
     match (outcome, met) {
         (Outcome::Written { .. } | Outcome::Swapped { .. }, Met::Okay) => Ok(Value::Simple("OK")),
         (Outcome::Written { .. }, Met::One) => Ok(Value::Integer(1)),
-        (Outcome::Written { dot, .. }, Met::Revision) => Ok(Value::Integer(dot.counter as i64)),
+        // Revisions outgrow the 53 bits in which JavaScript clients keep an integer reply.
+        (Outcome::Written { dot, .. }, Met::Revision) => {
+            Ok(Value::Bulk(dot.counter.to_string().as_str().into()))
+        }
         (Outcome::Rejected(Rejection::Changed), Met::One) => Ok(Value::Integer(0)),
         (Outcome::Rejected(Rejection::Changed), _) => Ok(Value::Null),
         (failure, _) => Err(error(&failure)),

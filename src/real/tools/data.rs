@@ -20,6 +20,12 @@ use crate::storage::inspect::{self, Finding, Inspection};
 
 const ANOTHER_BACKUP: &str = "This backup is damaged: use another copy of it, or take a new backup.";
 
+/// The only record of a clean stop is the log's last frame, so a truncated log looks exactly like a crash.
+const OPEN_END: &str = "The newest log does not end with a clean stop, so the files cannot show whether writes are \
+    missing from its end. This is normal after a crash, a kill or a restore. If the node did stop cleanly, the log has \
+    lost its end: use a complete copy of the directory if there is one. Otherwise, start the node: it fetches the \
+    missing writes from the other replicas. Writes that no other replica has are lost.";
+
 /// Read-only access to a data directory. Each read reopens the file; this is fast enough for a command-line tool.
 #[derive(Debug)]
 pub struct ReadOnly(PathBuf);
@@ -125,7 +131,10 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         let flaws =
             inventory.as_ref().map(|inventory| inventory.check(&members[0], index, verify)).transpose()?;
         let is_sound = found.findings.is_empty() && flaws.as_ref().is_none_or(Vec::is_empty);
+        // A backup's inventory records the length of each log.
+        let is_end_known = flaws.is_some() || found.recovery.is_some_and(|recovery| recovery.clean);
         let advice = match flaws {
+            None if is_sound && !is_end_known => [OPEN_END.into()].into(),
             Some(_)
                 if !is_sound && found.findings.iter().all(|finding| finding.what != inspect::UNREADABLE) =>
             {
@@ -135,7 +144,11 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         };
         let mut json = json_of(&found, &advice);
         (json["sound"], json["inventory_findings"]) = (is_sound.into(), json!(flaws));
-        let verdict = if is_sound { "sound" } else { "damaged" };
+        let verdict = match (is_sound, is_end_known) {
+            (true, true) => "sound",
+            (true, false) => "no damage found, but the end of the log cannot be verified",
+            (false, _) => "damaged",
+        };
         let text = std::format!("{}{verdict}\n", text_of(&found, flaws.as_deref(), &advice, verify));
         io::Result::Ok((text, json, is_sound))
     };

@@ -14,6 +14,7 @@ use crate::node::identity::{self, IdentityError, IdentityFlaw};
 use crate::node::open::OpenError;
 use crate::real::config::NodeConfig;
 use crate::real::host::advice::OTHER_VERSION;
+use crate::real::host::clock;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
@@ -36,6 +37,9 @@ pub fn run(
     is_whole_cluster: bool,
     as_json: bool,
 ) -> io::Result<String> {
+    if !clock::is_set() {
+        return Err(io::Error::other(clock::UNSET));
+    }
     let inventory = Inventory::read(backup)?;
     if let Some(inventory) = &inventory
         && let Some(flaw) = inventory.check_members(backup)?

@@ -187,8 +187,10 @@ fn a_message_for_a_different_layout_is_rejected() {
     let page =
         Content { part: part.clone(), entries: Vec::new(), unknown: Vec::new(), may_pass: false, next: None };
     let groups = open(&replica.forest, LAYOUT + 1, &everything).expect("all slots are shared");
+    let wanted = Wanted::new(Default::default(), Slot(0), None, 1);
+    let transfer = Exchange::Transfer { layout: LAYOUT + 1, pass: OpId(1), part: part.clone(), wanted };
     let refetch = Exchange::Refetch { layout: LAYOUT + 1, part };
-    for message in [groups, refetch, Exchange::Content { layout: LAYOUT + 1, content: page }] {
+    for message in [groups, transfer, refetch, Exchange::Content { layout: LAYOUT + 1, content: page }] {
         assert_eq!(answer(&replica, message), Err(Refused::OtherLayout { theirs: LAYOUT + 1 }));
     }
 }

@@ -19,7 +19,7 @@ use crate::base::time::Duration;
 use crate::quorum::tally::Level;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected true, false, \"siege\" or \"lifecycle\"")]
+#[serde(untagged, expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\" or \"all\"")]
 pub(super) enum Draw {
     Any(bool),
     Only(Family),
@@ -30,6 +30,7 @@ pub(super) enum Draw {
 pub(super) enum Family {
     Siege,
     Lifecycle,
+    Drill,
     All,
 }
 

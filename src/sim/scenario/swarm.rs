@@ -18,6 +18,7 @@ mod clients;
 mod cluster;
 mod draft;
 pub mod draws;
+mod drill;
 mod faults;
 mod lifecycle;
 mod members;
@@ -38,13 +39,15 @@ use crate::file::{self, Problem};
 const SIEGE: &str = "siege";
 /// The value of `draw` that selects [lifecycles](lifecycle).
 const LIFECYCLE: &str = "lifecycle";
+/// The value of `draw` that selects [drills](drill).
+const DRILL: &str = "drill";
 
 /// The value of `draw` that lets the seed choose among all kinds of world.
 const ALL: &str = "all";
 
 /// Returns whether the scenario file enables `draw`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), ALL.into()];
+    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), DRILL.into(), ALL.into()];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
@@ -60,6 +63,10 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     }
     if kind == Some(LIFECYCLE.into()) {
         lifecycle::draw(&mut draft);
+        return Ok(draft.text());
+    }
+    if kind == Some(DRILL.into()) {
+        drill::draw(&mut draft);
         return Ok(draft.text());
     }
     let is_storm = storm::is_storm(&draft);
@@ -97,12 +104,15 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
 }
 
 fn choose_kind(draft: &Draft) -> Option<Value> {
+    let is_free = !draft.made.values().any(|value| value.is_table() || value.is_array());
+    // The parts of a drill are tuned to each other, so the file's settings would defeat them.
+    if is_free && draws::percent(&mut draft.stream("draw", "drill", 0), 25) {
+        return Some(DRILL.into());
+    }
     match draft.stream("draw", "kind", 0).below(100) {
         0..30 => Some(LIFECYCLE.into()),
         // A siege overrides the file's clients and needs three replicas.
-        30..40 if !draft.made.values().any(|value| value.is_table() || value.is_array()) => {
-            Some(SIEGE.into())
-        }
+        30..40 if is_free => Some(SIEGE.into()),
         _ => None,
     }
 }
@@ -162,14 +172,16 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_generates_a_valid_lifecycle() {
+    fn every_seed_generates_a_valid_lifecycle_and_a_valid_drill() {
         for pinned in ["", "[cluster]\nnodes = 1", "[cluster]\nnodes = 2", "[run]\nduration = '1s'"] {
             for seed in 0..if pinned.is_empty() { 100 } else { 10 } {
-                let text = drawn(&format!("draw = 'lifecycle'\n{pinned}"), seed);
-                assert_eq!(
-                    Scenario::read(&text, "drawn").err().map(|problem| problem.render("drawn", &text)),
-                    None
-                );
+                for family in [LIFECYCLE, DRILL] {
+                    let text = drawn(&format!("draw = '{family}'\n{pinned}"), seed);
+                    assert_eq!(
+                        Scenario::read(&text, "drawn").err().map(|problem| problem.render("drawn", &text)),
+                        None
+                    );
+                }
             }
         }
     }

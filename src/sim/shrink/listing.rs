@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn the_plan_for_a_run_keeps_the_nodes_of_retries_and_the_moments_of_targeted_faults() {
         let text = "[cluster]\nnodes = 4\nrequest_timeout = '100ms'\n[run]\nduration = '5s'\nheal_every = '0s'\n\
-            [clients]\ncount = 4\nkeys = 9\nretry = 3\ntimeout = '150ms'\n\
+            [clients]\ncount = 12\nkeys = 9\nretry = 3\ntimeout = '60ms'\n\
             [adversary]\nevery = '200ms'\naims = ['rare-path']\nkinds = ['crash']";
         let read = |text: &str| Arc::new(Scenario::read(text, "aimed").expect("a scenario"));
         let ended = run::run(read(text), 1, false, &mut |_| {});

@@ -2,7 +2,7 @@
 //! to the client.
 
 use crate::base::id::NodeId;
-use crate::base::limits::{ACTORS_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max};
+use crate::base::limits::{ACTORS_MERGED_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max};
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -140,7 +140,10 @@ pub fn number_hints(
     let hints = hint_store::load_all(&mut replica.store, &request.key, replicas, ctx.disk);
     let hints = hints.map_err(|error| refuse(error, ctx))?;
     let numbered = number(&hints, Basis::Hints, request, &mut replica.numbering, ctx)?;
-    Ok(numbered.expect("a stand-in can always fall back to a new actor"))
+    let numbered = numbered.expect("a stand-in can always fall back to a new actor");
+    // Without its own hint, this node would need a new actor for every write, until no replica could merge them all.
+    replica.admit_hint(&request.key, &numbered.siblings).map_err(|error| refuse(error, ctx))?;
+    Ok(numbered)
 }
 
 /// Assigns a second dot to the plain write `first` and stores the write again, because nodes have reported versions
@@ -307,8 +310,7 @@ fn choose_actor<V: Value>(
     ctx: &Context,
 ) -> Option<Actor> {
     let Basis::Data(certainty, replicas) = basis else {
-        let known = seen.map_or(before.clock().clone(), |seen| before.clock().joined(seen));
-        return Some(numbering.stand_in_actor(&request.key, &known));
+        return Some(numbering.stand_in_actor(&request.key, before.clock()));
     };
     let missing = seen.and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
     numbering.note_missing(missing);
@@ -438,7 +440,11 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
     if siblings.value_bytes() > allowed {
         return Err(Rejection::Large { max: max as u32 });
     }
-    if siblings.clock().is_valid() { Ok(()) } else { Err(Rejection::Actors { max: ACTORS_MAX as u32 }) }
+    if siblings.clock().is_valid() {
+        Ok(())
+    } else {
+        Err(Rejection::Actors { max: ACTORS_MERGED_MAX as u32 })
+    }
 }
 
 /// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value for a

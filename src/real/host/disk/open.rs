@@ -19,6 +19,7 @@ use std::vec::Vec;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 
 use crate::disk::DiskError;
+use crate::real::host::descriptors::CAUSES;
 
 /// A commit log's length is rounded up to a multiple of this many bytes.
 pub const AHEAD: usize = 256 << 10;
@@ -285,6 +286,9 @@ pub fn disk_error(error: io::Error) -> DiskError {
     match error.kind() {
         ErrorKind::NotFound => DiskError::NotFound,
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskError::Full,
-        _ => DiskError::Io,
+        _ => {
+            CAUSES.note(&error);
+            DiskError::Io
+        }
     }
 }

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::base::few::Few;
+use crate::causal::types::part::Holds;
 use crate::node::config::Config;
+use crate::node::listing::Listed;
 use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request};
 use crate::real::host::inbox::Inbox;
 use crate::real::host::inbox::{self, Event, Outlet};
@@ -147,6 +149,33 @@ fn a_deep_pipeline_or_a_slow_reader_delays_further_input() {
     assert_eq!(bench.output(), "$1\r\nv\r\n");
     assert_eq!(bench.session.feed(b"GET k\r\n", OUTPUT_MAX), 0);
     assert_eq!(bench.session.feed(b"GET k\r\n", OUTPUT_MAX - 1), 7);
+}
+
+/// Regression: a failed read left the guess in place, so a listing could omit a live key or show a deleted one.
+#[tokio::test]
+async fn a_listing_fails_if_a_disputed_key_cannot_be_read() {
+    let error = crate::real::redis::reply::error(&Outcome::Rejected(Rejection::Overloaded));
+    for command in ["SCAN 0\r\n", "KEYS *\r\n"] {
+        for (read, expected) in [
+            (shown(Few::default()), "*0\r\n"),
+            (Outcome::Rejected(Rejection::Type { holds: Holds::Plain }), "*1\r\n$1\r\nk\r\n"),
+            (Outcome::Rejected(Rejection::Overloaded), &error),
+        ] {
+            let mut bench = Bench::new();
+            bench.session.feed(command.as_bytes(), 0);
+            let Some(Event::List { ticket, .. }) = bench.outlet.next(None).await else {
+                panic!("expected a listing")
+            };
+            let page =
+                Listed { keys: vec![("k".into(), Holds::Plain)], disputed: vec!["k".into()], next: None };
+            ticket.answer(Answer::Outcome(Outcome::Listed(page.into())));
+            tokio::task::yield_now().await;
+            bench.asked().pop().expect("the key must be read").1.answer(Answer::Outcome(read));
+            bench.session.answer(bench.answers.recv().await.expect("the command must get a reply"));
+            let output = bench.output();
+            assert!(output.contains(expected), "{command}{output}");
+        }
+    }
 }
 
 /// Caching libraries read, write and delete thousands of keys in a single command.

@@ -4,7 +4,8 @@
 //! have seen it. The check has two parts. The replicas' clocks must cover the dot of every acknowledged write, and the
 //! replicas must hold the write's version unless another write to the key may have replaced that version:
 //!
-//! - A write with a context replaces the versions that the context covers.
+//! - A write with a context replaces the versions that the context covers. If it received no response, it counts only
+//!   if it may still stand. Otherwise, it may have vanished along with those versions.
 //! - A write without a context replaces everything that its coordinator holds. Its response context covers the replaced
 //!   versions. If such a write received no response and [may still stand](may_stand), it may have replaced anything.
 //!
@@ -169,6 +170,7 @@ impl Known {
         let open = |token: &Bytes| context::open(cluster, key, token).unwrap_or_default();
         for write in writes.iter().filter(|write| write.class() != Class::Rejected) {
             match (&write.context, &write.result) {
+                (Some(_), _) if write.dot().is_none() && !has_ids && !may_stand(write, &values) => {}
                 (Some(token), _) => known.told.join(&open(token)),
                 (None, End::Written { dot, context, .. }) => known.found.push((*dot, open(context))),
                 (None, _) => known.anything |= has_ids || may_stand(write, &values),

@@ -39,7 +39,7 @@ use crate::sim::judge::check::types::edits::{Edit, Edits, Known, Shown};
 use crate::sim::judge::check::types::elements::Elements;
 use crate::sim::judge::check::types::removals::Removals;
 use crate::sim::judge::probe::{Key, Probe};
-use crate::sim::world::operation::{End, Kind, Operation};
+use crate::sim::world::operation::{self, End, Kind, Operation};
 
 /// The check tries every subset of the uncertain increments if there are at most this many.
 const MAYBE_MAX: usize = 16;
@@ -71,7 +71,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
 
 /// Checks the values stored on the nodes at the end of the run. Returns `None` if the history has no edits.
 pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<Check> {
-    let keys = keys(history);
+    let keys = edited(history);
     let mut findings = Findings::default();
     for (&name, key) in &keys {
         let Some(held) = probe.keys.get(name).map(Key::merged) else { continue };
@@ -82,10 +82,21 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<
         let sum = Counter::of(held.parts().iter()).value();
         let (end, members) = (Instant(u64::MAX), Some(members.collect()));
         let shown = Shown { clock: held.clock(), end, sum: Some(sum.unwrap_or(0)), members };
-        key.judge(cluster, &shown, &mut |wrong| findings.add(|| wrong.held_in(name)));
+        let found = &mut |wrong: Finding| findings.add(|| wrong.held_in(name));
+        if key.is_simple() {
+            key.judge(cluster, &shown, found);
+        } else {
+            let view = held.holds_parts().and_then(|holds| held.view(holds));
+            Elements::of(key).judge(
+                cluster,
+                key,
+                &view.as_ref().map(operation::shown).unwrap_or_default(),
+                &shown,
+                found,
+            );
+        }
     }
-    let looked_at =
-        format!("{} counters and sets held at the end, each with every edit counted once", keys.len());
+    let looked_at = format!("{} edited keys held at the end, each with every edit counted once", keys.len());
     (!keys.is_empty()).then(|| findings.conclude("types-held", looked_at))
 }
 

@@ -1,0 +1,73 @@
+//! Conditions that last for a whole drill. Each widens a race or disables a fallback that could hide a bug.
+
+use std::format;
+use std::string::String;
+
+use super::stage::{FORMED, Stage, suggest};
+use crate::sim::scenario::swarm::draft::Draft;
+use crate::sim::scenario::swarm::draws::{log, pick};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handicap {
+    SlowDisks,
+    /// The first node, which strikes hit most often, is the last to sync its own writes.
+    OneSlowDisk,
+    SmallTables,
+    Jitter,
+    Distance,
+    Loss,
+    Strict,
+    Sloppy,
+    WeakQuorums,
+    FewReplicas,
+    NoHints,
+    SlowHandoff,
+    NoExchange,
+    /// Unlike `NoExchange`, this is not a fault, so the checks that need a healthy network still apply.
+    RareExchange,
+    EagerRepair,
+    SlowTransfers,
+    Sweeps,
+}
+
+impl Handicap {
+    /// Applies the handicap's settings, or returns the fault that it consists of.
+    pub fn impose(self, draft: &mut Draft, stage: &Stage) -> Option<String> {
+        let draws = &mut draft.stream("drill", &format!("{self:?}"), 0);
+        let fault = |kind, details| Some(format!("{kind} = {{ at = '{FORMED}ms', {details} }}"));
+        let latency =
+            |min: u64, max: u64| format!("network.latency = {{ min = '{min}us', max = '{max}ms' }}");
+        let settings = match self {
+            Self::OneSlowDisk => return fault("lag", "node = 'n1', factor = 100"),
+            Self::NoExchange => return fault("loss", "only = ['exchange'], share = '100%'"),
+            Self::SlowTransfers => {
+                return fault("delay", "only = ['exchange'], by = { min = '30ms', max = '90ms' }");
+            }
+            Self::SlowDisks => format!("disk.sync = {{ min = '2ms', max = '{}ms' }}", log(draws, 16, 50)),
+            Self::SmallTables => "storage = { memtable_bytes = 4096, cache_bytes = 0 }".into(),
+            Self::Jitter => latency(200, log(draws, 8, 25)),
+            Self::Distance => latency(10_000, 25),
+            Self::Loss => format!("network = {{ loss = '{}%', duplication = '2%' }}", log(draws, 1, 7)),
+            Self::Strict => "cluster.sloppy = false".into(),
+            Self::Sloppy => "cluster.sloppy = true".into(),
+            Self::WeakQuorums => "cluster = { r = 1, w = 1 }".into(),
+            Self::FewReplicas => format!("cluster.n = {}", pick(draws, &[1, 2]).min(stage.nodes)),
+            Self::NoHints => "limits.hints_bytes_max = 0".into(),
+            Self::SlowHandoff => {
+                // Gossip has to outrun the hints, because reads need not see a hint that nobody has heard of.
+                let gossip = "cluster = { gossip_every = '60ms', suspect_after = '240ms' }";
+                format!("limits.hints_in_flight = 1\n{gossip}\n{}", latency(20_000, 25))
+            }
+            Self::RareExchange => "cluster.exchange_every = '10s'".into(),
+            Self::EagerRepair => "cluster = { exchange_every = '150ms', scrub_every = '100ms' }".into(),
+            Self::Sweeps => {
+                format!(
+                    "cluster = {{ exchange_every = '150ms', sweep_every = '{}ms' }}",
+                    log(draws, 128, 1_000)
+                )
+            }
+        };
+        suggest(draft, &settings);
+        None
+    }
+}

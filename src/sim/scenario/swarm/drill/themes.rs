@@ -1,0 +1,151 @@
+//! The situations that drills practise.
+
+use super::handicaps::Handicap::{self, *};
+use super::strikes::Strike::{self, *};
+use super::workloads::Workload::{self, *};
+
+/// The parts that put one mechanism under pressure. A drill takes most handicaps and one item of each other list.
+pub struct Theme {
+    pub nodes: &'static [u64],
+    /// The shortest and the longest time between two rounds of strikes.
+    pub beat: (u64, u64),
+    pub workloads: &'static [Workload],
+    pub first: &'static [Strike],
+    pub second: &'static [Strike],
+    pub handicaps: &'static [Handicap],
+}
+
+pub const THEMES: [&Theme; 12] = [
+    &POWER_CUTS,
+    &AMNESIA,
+    &DUELS,
+    &STALE_COPIES,
+    &RACES,
+    &HANDOFF,
+    &KEEPERS,
+    &GHOSTS,
+    &LOST_DISKS,
+    &SICK_DISKS,
+    &MOVES,
+    &SCHISMS,
+];
+
+/// Nodes lose what they have not synced, after others may have seen it.
+const POWER_CUTS: Theme = Theme {
+    nodes: &[3, 3, 5],
+    beat: (256, 700),
+    workloads: &[Registers, Registers, Registers, Contexts],
+    first: &[Blackout, Blackout, Crash],
+    second: &[Rest, Rest, Rivalry, Crash],
+    handicaps: &[SlowDisks],
+};
+
+/// A coordinator forgets writes that the other replicas have acknowledged.
+const AMNESIA: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (256, 1_000),
+    workloads: &[Contexts, Contexts, Types, Cold],
+    first: &[Crash],
+    second: &[Rest, Rest, Stall, Split, Stop],
+    handicaps: &[OneSlowDisk, NoExchange],
+};
+
+/// Several nodes coordinate the same key, and often the same request.
+const DUELS: Theme = Theme {
+    nodes: &[3, 4, 5],
+    beat: (512, 2_000),
+    workloads: &[Registers, Registers, Contexts, Types],
+    first: &[Rivalry, Rivalry, Split, LostReplies],
+    second: &[Rest, Crash, LostReplies, Pause, LateFrames],
+    handicaps: &[Jitter, Loss, SlowDisks, EagerRepair],
+};
+
+/// Commands run on replicas that have missed earlier commands.
+const STALE_COPIES: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (512, 1_500),
+    workloads: &[Scripts, Scripts, Scripts, Commands, Types],
+    first: &[MissedWrites, MissedWrites, Split, Full],
+    second: &[Rest, Rest, LostReplies, LateFrames],
+    handicaps: &[Strict, NoExchange, NoHints],
+};
+
+/// Requests overtake each other and the work in the background.
+const RACES: Theme = Theme {
+    nodes: &[3, 4, 5],
+    beat: (512, 2_000),
+    workloads: &[Types, Types, Expiry, Sessions, Commands],
+    first: &[Rest, LateFrames, MissedWrites, Pause],
+    second: &[Rest, Rest, Split, WrongClock],
+    handicaps: &[Jitter, Distance],
+};
+
+/// Writes exist only as hints, and stay there long after the network has healed.
+const HANDOFF: Theme = Theme {
+    nodes: &[4, 5, 5, 6],
+    beat: (4_096, 5_000),
+    workloads: &[Plain, Plain, Cold, Scripts],
+    first: &[Split],
+    second: &[Rest],
+    handicaps: &[Sloppy, SlowHandoff, RareExchange, FewReplicas],
+};
+
+/// Something happens to the cluster while stand-ins hold its writes.
+const KEEPERS: Theme = Theme {
+    nodes: &[4, 5, 6],
+    beat: (2_048, 5_000),
+    workloads: &[Plain, Cold, Scripts, Types],
+    first: &[Split, Split, Shatter],
+    second: &[Rest, Rest, Move, Exile, ReadErrors, Crash],
+    handicaps: &[Sloppy, SlowHandoff, Sweeps, FewReplicas, WeakQuorums],
+};
+
+/// Old data returns after its tombstones have been swept.
+const GHOSTS: Theme = Theme {
+    nodes: &[3, 4, 4],
+    beat: (4_096, 8_000),
+    workloads: &[Deletes, Deletes, Deletes, Scripts, Registers],
+    first: &[Split, MissedWrites, LateFrames],
+    second: &[Exile, Exile, Restore, Wipe, Rest],
+    handicaps: &[Sweeps, EagerRepair],
+};
+
+/// A replica loses its data while another one is behind.
+const LOST_DISKS: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (1_024, 3_000),
+    workloads: &[Registers, Plain, Cold, Types],
+    first: &[Split, MissedWrites],
+    second: &[Wipe, Wipe, Restore, Rot],
+    handicaps: &[Strict, SlowTransfers, NoHints],
+};
+
+/// A disk misbehaves while it holds the only copy of a write.
+const SICK_DISKS: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (1_024, 3_000),
+    workloads: &[Cold, Cold, Plain, Deletes],
+    first: &[Split, Full, Crash],
+    second: &[ReadErrors, ReadErrors, Full, Rot, Stop],
+    handicaps: &[SmallTables, WeakQuorums, EagerRepair],
+};
+
+/// Two clusters accept writes to the same keys and then merge.
+const SCHISMS: Theme = Theme {
+    nodes: &[3, 4],
+    beat: (4_096, 8_000),
+    workloads: &[Cold, Plain],
+    first: &[Secession],
+    second: &[Rest, Rest, Crash],
+    handicaps: &[Sweeps],
+};
+
+/// Slots move while some nodes cannot reach others.
+const MOVES: Theme = Theme {
+    nodes: &[4, 5, 6],
+    beat: (1_024, 3_000),
+    workloads: &[Plain, Cold, Registers, Sessions],
+    first: &[Move],
+    second: &[Split, Split, Rivalry, Shatter, MissedWrites, Stall],
+    handicaps: &[SlowTransfers, FewReplicas, RareExchange],
+};

@@ -1,0 +1,79 @@
+//! The clients of a drill, which all do the same kind of work.
+
+use std::format;
+
+use super::scripts;
+use super::stage::{FORMED, Stage, suggest};
+use crate::sim::scenario::swarm::draft::Draft;
+use crate::sim::scenario::swarm::draws::{log, pick};
+
+/// The number of actions that the clients would complete if every reply were immediate.
+const ACTIONS: u64 = 1_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    Registers,
+    Contexts,
+    Sessions,
+    Plain,
+    /// Few keys are written twice, so a lost write stays lost.
+    Cold,
+    /// Keys are written at first and only deleted later, so a resurrected value stays.
+    Deletes,
+    Types,
+    Commands,
+    Expiry,
+    Scripts,
+}
+
+impl Workload {
+    pub fn draw(self, draft: &mut Draft, stage: &Stage) {
+        let draws = &mut draft.stream("drill", "clients", 0);
+        let (mixes, fewest, most): (&[&str], _, _) = match self {
+            Self::Registers => (&["strong = 1", "strong = 1", "strong = 2, lock = 1", "getset = 1"], 1, 7),
+            Self::Contexts => (&["get = 1, update = 2", "get = 1, update = 2, add = 2, stale = 1"], 8, 63),
+            Self::Sessions => (&["get = 6, update = 3, recreate = 1"], 2, 31),
+            Self::Plain => (&["get = 1, put = 1", "get = 3, put = 4, delete = 1"], 64, 255),
+            Self::Cold => (&["add = 2, get = 1", "put = 2, get = 1"], 256, 1_023),
+            Self::Deletes => (&["delete = 3, get = 1"], 32, 127),
+            Self::Types => (&["incr = 1", "sadd = 3, srem = 2", "clash = 1"], 2, 15),
+            Self::Commands => (&["own = 1", "shared = 1"], 4, 15),
+            Self::Expiry => (&["expire = 1"], 32, 127),
+            Self::Scripts => return scripts::draw(draft, stage),
+        };
+        let (mix, keys) = (pick(draws, mixes), log(draws, fewest, most));
+        let mut habits = format!("keys = {keys}\nretry = {}", pick(draws, &[0, 3]));
+        if self == Self::Sessions {
+            habits.push_str("\nsessions = true\nr = 1\nw = 1");
+            suggest(draft, "expect.holds = ['read-your-writes', 'monotonic-reads']");
+        }
+        // Actions that consist of two requests cost twice as much.
+        let actions = match self {
+            Self::Registers | Self::Plain => 3 * ACTIONS / 2,
+            Self::Contexts | Self::Sessions | Self::Types | Self::Deletes => ACTIONS / 2,
+            _ => ACTIONS,
+        };
+        // With few clients, all of them would soon be waiting for the victim of a strike.
+        let count = if self == Self::Registers { 16 } else { 64 };
+        let think = 2 * count * stage.end / actions;
+        let mut push = |mix: &str, start: u64, stop: u64| {
+            let group = format!(
+                "{habits}
+                 count = {count}
+                 start = '{start}ms'
+                 stop = '{stop}ms'
+                 think = {{ min = '0ms', max = '{think}ms' }}
+                 timeout = '500ms'
+                 value_bytes = {{ min = 8, max = 64 }}
+                 mix = {{ {mix} }}"
+            );
+            draft.push("clients", &group);
+        };
+        let mut start = FORMED.min(stage.end / 4);
+        if self == Self::Deletes {
+            push("put = 1", start, stage.end / 2);
+            start = stage.end / 2;
+        }
+        push(mix, start, stage.end);
+    }
+}
