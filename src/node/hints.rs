@@ -741,7 +741,11 @@ mod tests {
         let history = History::from(first.clone()).followed_by(next(2, 4)).expect("two layouts");
         let history = history.followed_by(next(3, 1)).expect("three layouts");
         bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
-        let (key, placement) = (bench.key(false), bench.placement.clone());
+        let placement = bench.placement.clone();
+        let mut keys = (0..1000).map(|number| Bytes::from(alloc::format!("key-{number}").as_str()));
+        let key = keys
+            .find(|key| placement.gains(ME, slot_of(key)) && !placement.keeps(ME, slot_of(key)))
+            .expect("one of 1000");
         for &target in placement.replicas(slot_of(&key)) {
             let to = bench.act(|_, ctx| heirs(target, &key, &placement, ctx)).expect("all nodes are up");
             assert!(to.iter().all(|&to| placement.keeps(to, slot_of(&key))), "{target}: {to:?}");

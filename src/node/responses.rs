@@ -303,4 +303,13 @@ mod tests {
         (0..100_000).for_each(|_| responses.earn());
         assert_eq!((0..100).filter(|_| responses.spend()).count(), 20);
     }
+
+    #[test]
+    fn slow_writes_alone_make_a_node_swamped() {
+        let mut responses = Responses::default();
+        (0..100).for_each(|_| responses.writes.note(NodeId(1), at(0), at(2)));
+        responses.writes.note(NODE, at(0), at(300));
+        responses.writes.note(NODE, at(300), at(750));
+        assert!(responses.is_swamped(NODE, at(750)));
+    }
 }

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
     use crate::base::id::RequestId;
     use crate::causal::dot::{Actor, Write, base_of_series};
-    use crate::node::testing::Bench;
+    use crate::node::testing::{Bench, written};
 
     #[test]
     fn the_request_of_a_former_member_is_recorded_only_before_the_comparison() {
@@ -160,5 +160,16 @@ mod tests {
             let Some(Message::Store { siblings, .. }) = screened else { panic!("{screened:?}") };
             assert_eq!(siblings.done().entries().len(), recorded);
         }
+    }
+
+    #[test]
+    fn the_write_of_a_former_member_is_dropped_if_its_key_is_unreadable() {
+        let mut bench = Bench::new(3);
+        assert!(bench.act(|replica, ctx| replica.merge(&"key".into(), &written("old"), ctx)).is_ok());
+        bench.restart_without_table();
+        let write =
+            Message::Store { op: NO_REPLY, key: "key".into(), siblings: written("new").into(), early: false };
+        let sweep = SweepProgress::default();
+        assert_eq!(bench.act(|replica, ctx| screen(NodeId(9), write, sweep, &mut replica.store, ctx)), None);
     }
 }

@@ -528,4 +528,10 @@ mod tests {
             assert_eq!(sweep.progress().numbered, ctx.identity.series);
         });
     }
+
+    #[test]
+    fn a_restarted_node_shows_its_peers_how_far_the_cluster_has_swept() {
+        let progress = Sweep::new(7, Instant::ZERO).progress();
+        assert_eq!((progress.numbered, progress.series()), (0, 7));
+    }
 }

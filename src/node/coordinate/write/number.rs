@@ -502,4 +502,11 @@ mod tests {
         let mut drawn = [old, old.spare()].into_iter();
         assert_eq!(unused(&siblings, || drawn.next()), Some(old.spare()));
     }
+
+    #[test]
+    fn only_a_node_without_the_value_has_to_ask_before_it_sets_an_expiry_time() {
+        let expire = Command::Edit { edits: [Edit { field: None, update: Update::Expire(None) }].into() };
+        let asks = |held: Siblings| depends_on_lifetime(&expire, None, &held, WallTime(1));
+        assert!(asks(Siblings::default()) && !asks(crate::node::testing::written("value")));
+    }
 }
