@@ -4,7 +4,7 @@
 //! needs, and if they do, an unrelated fault often switches off the check that would notice. A drill consists of only
 //! one [workload](workloads), one or two [strikes] that recur at a steady beat, and a few [handicaps] that widen a race
 //! or disable a fallback. A [theme](themes) suggests parts that go together. Each suggestion is sometimes ignored, so
-//! that drills also reach combinations that nobody has thought of.
+//! that drills also reach unplanned combinations.
 //!
 //! All times in these modules are in milliseconds.
 

@@ -54,7 +54,7 @@ impl Handicap {
             Self::FewReplicas => format!("cluster.n = {}", pick(draws, &[1, 2]).min(stage.nodes)),
             Self::NoHints => "limits.hints_bytes_max = 0".into(),
             Self::SlowHandoff => {
-                // Gossip has to outrun the hints, because reads need not see a hint that nobody has heard of.
+                // Gossip has to outrun the hints, because reads may miss a hint until gossip announces it.
                 let gossip = "cluster = { gossip_every = '60ms', suspect_after = '240ms' }";
                 format!("limits.hints_in_flight = 1\n{gossip}\n{}", latency(20_000, 25))
             }
