@@ -42,8 +42,8 @@ pub fn survey(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context)
     Ok(Due { keys, hints })
 }
 
-/// Prepares the keys and hints, then syncs the result. After an error, the node can remain in its own cluster and try
-/// again.
+/// Prepares the keys and hints, then syncs the result. After an error, the node can try again, but some keys may
+/// already have new dots and must not reach its own cluster.
 pub fn prepare(
     due: Due,
     strong: &StrongPrefixes,
