@@ -151,12 +151,8 @@ impl Done {
         self.0.retain(|entry| keeps(entry.dot));
     }
 
-    pub fn merge(&mut self, other: &Done) {
-        self.merge_without(other, &[]);
-    }
-
     /// Merges `other`, and leaves out the entries with the `omitted` dots.
-    pub(super) fn merge_without(&mut self, other: &Done, omitted: &[Dot]) {
+    pub(super) fn merge(&mut self, other: &Done, omitted: &[Dot]) {
         self.retain(|dot| !omitted.contains(&dot));
         other.0.iter().filter(|entry| !omitted.contains(&entry.dot)).for_each(|&entry| self.add(entry));
     }

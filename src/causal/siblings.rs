@@ -481,7 +481,7 @@ impl Siblings {
     /// Drops the results of the requests for which `other` has replaced another attempt.
     pub fn drop_retried(&mut self, other: &Siblings) {
         let mut done = self.done.clone();
-        done.merge(&other.done);
+        done.merge(&other.done, &[]);
         self.drop_attempts(done.doomed(|dot| other.is_replaced(dot) && !self.clock.covers(dot)));
     }
 
@@ -558,7 +558,7 @@ impl Siblings {
             self.done = Done::EMPTY;
         } else if !other.is_swept_by(self) {
             let late: Vec<Dot> = self.missed_attempts(other).chain(other.missed_attempts(self)).collect();
-            self.done.merge_without(&other.done, &late);
+            self.done.merge(&other.done, &late);
         }
         self.versions.retain(|version| stays(version.dot, &other.versions, &other.clock));
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));

@@ -550,3 +550,21 @@ fn member_queries_and_replies_are_bounded() {
     let answer = views[1].tell(rng, Audience::Asker(NodeId(0), &many), LayoutId::default());
     assert!(answer.is_valid() && answer.others.len() <= NEWS_MAX && answer.wanted.is_empty());
 }
+
+/// Node 8 is in the middle of a very long round, but it answers when it is asked.
+#[test]
+fn a_member_with_longer_rounds_stays_usable_for_as_long_as_it_replies() {
+    let mut party = Party::new(9);
+    for round in 0..100 {
+        party.run(1, |_, _| true, |node| node != 8);
+        let reply = only(party.views[8].own_news().clone());
+        for view in &mut party.views[..8] {
+            if round == 3 || view.targets(&mut party.rng, 2, |_| true).contains(&NodeId(8)) {
+                view.merge(NodeId(8), &reply, party.now);
+            }
+            assert!(view.usable(NodeId(8)), "round {round}");
+        }
+    }
+    party.run(8, |_, _| true, |node| node != 8);
+    assert!(party.down(0, 8));
+}

@@ -30,6 +30,9 @@ pub struct Peer {
     /// Whether this node has gone too long without a new heartbeat from the member. Only watched members can be
     /// suspected.
     pub suspected: bool,
+    /// Whether the member's rounds are much longer than this node's, as during a rolling change of the settings. This
+    /// node then asks the member for a reply in every round, and counts each reply as a heartbeat.
+    pub beats_slowly: bool,
     /// The member's build version, or `None` unless this generation has gossiped over a connection that is still open.
     pub version: Option<u8>,
 }
@@ -37,7 +40,16 @@ pub struct Peer {
 impl Peer {
     pub fn new(news: &News, now: Instant) -> Peer {
         let News { card, heartbeat, keeps_for, standing } = news.clone();
-        Peer { card, heartbeat, keeps_for, standing, advanced: now, suspected: false, version: None }
+        Peer {
+            card,
+            heartbeat,
+            keeps_for,
+            standing,
+            advanced: now,
+            suspected: false,
+            beats_slowly: false,
+            version: None,
+        }
     }
 
     pub fn news(&self) -> News {

@@ -539,6 +539,12 @@ impl ClusterView {
             targets.extend(Some(node).filter(|&node| self.usable(node)));
             at += 1;
         }
+        for &node in &self.watched {
+            let beats_slowly = self.members.get(node).is_some_and(|member| member.beats_slowly);
+            if beats_slowly && self.usable(node) && !targets.contains(&node) {
+                targets.push(node);
+            }
+        }
         let suspected = self.watched.iter().filter(|&&node| !self.is_down(node) && !self.usable(node));
         let silent: Vec<NodeId> = self.down.iter().chain(suspected).copied().collect();
         let (contacts, members) = (silent.len() * SILENT_CONTACTS, self.members.len());
@@ -577,10 +583,23 @@ impl ClusterView {
         for news in gossip.others.iter().chain([&gossip.sender]) {
             changes.extend(self.hear(news, now));
         }
+        self.note_repeated_heartbeat(&gossip.sender, now);
         for accusation in &gossip.accusations {
             changes.extend(self.hear_accusation(from, accusation, now));
         }
         changes
+    }
+
+    /// Handles a member's own message, whose heartbeat may not have advanced for several of this node's rounds.
+    fn note_repeated_heartbeat(&mut self, news: &News, now: Instant) {
+        let is_latest = |member: &&mut Peer| {
+            (member.card.generation, member.heartbeat) == (news.card.generation, news.heartbeat)
+        };
+        let Some(member) = self.members.get_mut(news.card.node).filter(is_latest) else { return };
+        member.beats_slowly |= now.since(member.advanced) > self.every.saturating_mul(2);
+        if member.beats_slowly {
+            (member.advanced, member.suspected) = (now, false);
+        }
     }
 
     /// Merges a single member's description.

@@ -193,7 +193,7 @@ impl ExpiredKeys {
         let ExpiryStep { key, deadline, level, is_urgent } = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         let timeout = ctx.config.consistency.timeout;
-        let is_quick = (ctx.now.mono + timeout).since(deadline) <= timeout.divided(SLOW);
+        let is_quick = (ctx.now.mono + timeout).since(deadline) <= usual_time(&key, ctx);
         let is_success = matches!(outcome, Some(Outcome::Found { .. } | Outcome::Written { .. }));
         self.window = match (is_success, is_quick) {
             (true, true) => self.window(ctx) + 1,
@@ -275,6 +275,15 @@ fn examine(key: &Bytes, until: WallTime, due: WallTime, replica: &mut Replica, c
         && ends.is_none_or(|ends| store.index_expiry(key, ends, ctx.disk).is_ok())
         && store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_ok();
     DueKey { ended, bytes, is_kept: !is_removed }
+}
+
+/// Returns how long a step for `key` may take without being a sign of overload. Deleting a register takes up to three
+/// round trips.
+fn usual_time(key: &Bytes, ctx: &Context) -> Duration {
+    let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
+    let distance = replicas.iter().map(|&node| ctx.responses.writes.distance(node)).max().unwrap_or_default();
+    let timeout = ctx.config.consistency.timeout;
+    distance.saturating_mul(4).clamp(timeout.divided(SLOW), timeout.divided(2))
 }
 
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.

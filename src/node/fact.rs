@@ -64,6 +64,8 @@ facts! {
     SweptDropped = "swept_dropped",
     /// A node refused a write because a sweep may have proceeded without it.
     LeftOutRefused = "left_out_refused",
+    /// Hashes kept differing during a sweep, so a node began to fetch the slots concerned.
+    SweepFetched = "sweep_fetched",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",
     /// A cluster yielded to another cluster with the same name, and this node dropped a key or hint that the two could

@@ -15,6 +15,7 @@ use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
+use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::quorum::ballot::Ask;
@@ -33,7 +34,7 @@ pub fn adopt(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
-    if cluster.ignores(history, &shared.identity) {
+    if cluster.ignores(history, &shared.identity) || predates_data(history, cluster, at) {
         return Ok(());
     }
     let before = cluster.placement().cloned();
@@ -54,6 +55,12 @@ pub fn adopt(
         // never received, and repair would delete their keys from the other replicas.
         let is_certain = at.replica.completeness.whole().is_some();
         env.out.facts.push(if is_certain { Fact::OldCopyNoticed } else { Fact::ReceiptUnreadable });
+        life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
+    }
+    if may_go_back(history, shared, cluster) {
+        if !reset_sweep(before.is_some(), at, env) {
+            return Ok(());
+        }
         life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
     }
     match cluster.adopt(history, &shared.identity, env)? {
@@ -88,6 +95,36 @@ pub fn adopt(
     }
     look_again(shared, env);
     Ok(())
+}
+
+/// Returns whether this node has lost its layout file, and `history` is older than the last layout under which it
+/// received slots. Under that history, the node would remove those slots as surplus.
+fn predates_data(history: &History, cluster: &Cluster, at: &Mechanisms) -> bool {
+    let is_later =
+        |whole: LayoutId| whole.founding == history.id().founding && whole.version > history.id().version;
+    cluster.placement().is_none() && at.replica.completeness.whole().is_some_and(is_later)
+}
+
+/// Returns whether `history` may contain a layout that this node has retired, and with it slots that it has removed:
+/// either it has lost its layout file, or a forced layout builds on an older one.
+fn may_go_back(history: &History, shared: &Shared, cluster: &Cluster) -> bool {
+    let me = shared.identity.node;
+    let Some(own) = cluster.placement().map(Placement::history) else {
+        return shared.identity.loss().is_none() && history.nodes().into_iter().any(|node| node != me);
+    };
+    own.id().founding == history.id().founding
+        && !history.newest().is_lost(me)
+        && own.merged(history).is_some_and(|merged| merged.versions().1 < own.versions().1)
+}
+
+/// Starts the sweep over. After a forced layout, the floor goes too, because its sweeps may have left out the other
+/// survivors. Returns false if the disk is full or hangs.
+fn reset_sweep(is_forced: bool, at: &mut Mechanisms, env: &mut Env) -> bool {
+    if !env.disk.responds() || is_forced && at.replica.store.discard_floor(env.disk).is_err() {
+        return false;
+    }
+    at.repair.sweep = Sweep::new(at.replica.store.floor_series(), env.now.mono);
+    true
 }
 
 /// Prepares this node's data and identity for the cluster of `history`. Returns false if the disk is full, slow or

@@ -129,7 +129,7 @@ pub fn begin_after_loss(
     at.repair.rebuild.restart();
     // The rebuild overwrites the record of any floor that the sweep is about to adopt. The present floor stays, because
     // it is true of this disk and keeps out the stale values of another old copy.
-    at.repair.sweep.relocate();
+    at.repair.sweep.compare_again();
     at.replica.completeness.clear(&mut at.replica.store, env.disk);
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())
@@ -155,7 +155,8 @@ pub fn begin_due_series(
     env: &mut Env,
 ) -> Result<(), DiskError> {
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    match at.repair.sweep.next_series(cluster.newest_series(), &mut at.replica, ctx) {
+    let is_stalled = at.repair.agreement.is_stalled(ctx.now.mono);
+    match at.repair.sweep.next_series(cluster.newest_series(), is_stalled, &mut at.replica, ctx) {
         // Postpone a sweep while the disk hangs. Catching up with the cluster's series after a start cannot wait.
         Some(_) if at.replica.numbering.is_current() && !env.disk.responds() => Ok(()),
         Some(series) => begin_series(series, shared, at, env),

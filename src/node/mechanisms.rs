@@ -20,19 +20,23 @@ use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::Message;
 use crate::node::repair::Repair;
-use crate::node::repair::left_out;
 use crate::node::repair::recount::Recount;
+use crate::node::repair::{late_frames, left_out};
 use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
 use crate::node::timer::Timer;
 use crate::node::wire::Sender;
+use crate::quorum::write::Ack;
 use crate::repair::hint::LASTING;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::strong::StrongPrefixes;
 use crate::ring::token::slot_of;
+
+/// How long a node whose renumbering was interrupted keeps its data from its old cluster.
+const RENUMBERING_PAUSE: Duration = Duration::from_secs(60);
 
 /// The state of the mechanisms that use a [`Context`].
 #[derive(Clone, Debug, Hash)]
@@ -59,8 +63,9 @@ impl Mechanisms {
             return;
         }
         observe(sender, &message, ctx);
-        if let Some(message) =
-            left_out::screen(from, message, self.repair.sweep.progress(), &mut self.replica.store, ctx)
+        let (sweep, store) = (&mut self.repair.sweep, &mut self.replica.store);
+        if let Some(message) = left_out::screen(from, message, sweep.promised(), store, ctx)
+            && late_frames::admits(from, &message, sweep, store, ctx)
         {
             self.dispatch(sender, message, ctx);
         }
@@ -90,7 +95,11 @@ impl Mechanisms {
             Message::Store { op, key, siblings, early } => {
                 replica.on_store(from, op, &key, &siblings, early, ctx);
             }
-            Message::Stored { op, ack, .. } if hints.began(op) => {
+            Message::Stored { op, ack, beside } if hints.began(op) => {
+                // After a final rejection, the hint has to go, or it would hold up every later sweep.
+                let is_final = ack.is_none() && beside.is_some();
+                ctx.out.facts.extend(is_final.then_some(Fact::HintDropped));
+                let ack = ack.or(is_final.then_some(Ack::OnDisk));
                 hints.on_stored(op, from, ack, replica, ctx);
             }
             Message::Stored { op, ack, beside } => {
@@ -206,6 +215,7 @@ impl Mechanisms {
     /// Performs this node's next step in the sweep of deleted keys.
     pub fn sweep(&mut self, ctx: &mut Context) {
         self.repair.sweep.round(|series| self.hints.has_delivered(series), &mut self.replica, ctx);
+        self.repair.credit_sweep(&mut self.replica, ctx);
     }
 
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
@@ -231,14 +241,15 @@ impl Mechanisms {
             return Err(StoreError::Overloaded);
         }
         // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
-        let pause = ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis);
-        let until = self.coordinator.suspended_until.unwrap_or(pause);
-        let must_wait = |replica: &Replica, ctx: &mut Context| {
-            ctx.now.mono < until && replica.store.engine.may_pass(ctx.disk)
+        let patience = Duration::from_millis(ctx.config.limits.read_errors_millis);
+        let (errors, gap) = (&mut self.repair.survey_errors, patience.max(ctx.config.suspect_after));
+        let mut must_wait = |replica: &Replica, ctx: &mut Context| {
+            replica.store.engine.may_pass(ctx.disk) && errors.note(ctx.now.mono, gap) < patience
         };
         let due = (!must_wait(&self.replica, ctx)).then(|| dissolve::survey(strong, &mut self.replica, ctx));
         let Some(Ok(due)) = due.filter(|_| !must_wait(&self.replica, ctx)) else {
-            self.coordinator.suspended_until = Some(until);
+            self.coordinator.suspended_until =
+                self.coordinator.suspended_until.max(Some(ctx.now.mono + patience));
             return Err(StoreError::Damaged);
         };
         self.coordinator.abandon(ctx);
@@ -248,7 +259,7 @@ impl Mechanisms {
         let prepared = dissolve::prepare(due, strong, &mut self.hints, &mut self.replica, ctx);
         if self.replica.store.appended() > before {
             // A renumbered counter that met its original would count twice.
-            self.coordinator.suspended_until = Some(pause);
+            self.coordinator.suspended_until = Some(ctx.now.mono + RENUMBERING_PAUSE);
         }
         prepared
     }
@@ -260,7 +271,8 @@ impl Mechanisms {
         let series = replica.store.floor.series();
         replica.store.floor.place(replica.completeness.complete_slots(series, ctx));
         replica.store.record_floor(ctx.disk);
-        repair.sweep.relocate();
+        repair.sweep.compare_again();
+        repair.agreement.relocate();
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {
             replica.numbering.gain();
         }

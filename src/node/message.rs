@@ -59,7 +59,8 @@ pub enum Message {
         early: bool,
     },
     /// The sender has merged the siblings or, if `ack` is `None`, has rejected them. If the sender had already stored
-    /// data that these siblings do not cover, `beside` describes that data ([`Siblings::beside`]).
+    /// data that these siblings do not cover, `beside` describes that data ([`Siblings::beside`]). A rejection with
+    /// `beside` is final: a sweep has left the siblings behind, and `beside` holds its floor.
     Stored {
         op: OpId,
         ack: Option<Ack>,

@@ -103,6 +103,12 @@ impl Command {
         }
     }
 
+    /// Returns whether the command consists of edits that only remove data or change the expiry time. Such edits must
+    /// work on a key that is full, or that was written under a higher limit.
+    pub fn adds_no_data(&self) -> bool {
+        matches!(self, Command::Edit { edits } if !edits.iter().any(Edit::adds))
+    }
+
     pub fn is_write(&self) -> bool {
         !matches!(self, Command::Get { .. })
     }

@@ -66,12 +66,7 @@ impl Bench {
         let (every, suspect_after) = (config.gossip_every, config.suspect_after);
         let mut view = ClusterView::new(card(1), every, suspect_after, config.gossip.clone(), now.mono);
         for node in 2..=nodes {
-            let sender =
-                News { card: card(node), heartbeat: 1, keeps_for: Vec::new(), standing: Standing::default() };
-            let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
-            let layout = LayoutId { founding: 0, version: 1 };
-            let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
-            view.merge(NodeId(node), &gossip, now.mono);
+            view.merge(NodeId(node), &gossip(node, 1, Standing::default()), now.mono);
         }
         let member = |node| Member::new(NodeId(node), zone(), 1, node);
         let layout = Layout::new(1, 3, (1..=nodes).map(member).collect()).expect("a valid layout");
@@ -146,6 +141,12 @@ impl Bench {
         assert_eq!(self.replica.store.engine.look_again(&mut self.disk), 1);
     }
 
+    /// Lets `node` publish a new standing.
+    pub fn hear(&mut self, node: NodeId, standing: Standing) {
+        self.pass(Duration::from_micros(1));
+        self.view.merge(node, &gossip(node.0, self.now.mono.0, standing), self.now.mono);
+    }
+
     pub fn pass(&mut self, span: Duration) {
         self.now = Now { mono: self.now.mono + span, wall: WallTime(self.now.wall.0 + span.0) };
     }
@@ -170,6 +171,19 @@ pub fn written(value: &str) -> Siblings {
     let actor = Actor { node: NodeId(99), epoch: 1 };
     siblings.write(actor, &Clock::default(), WallTime(1), Some(Bytes::from(value)));
     siblings
+}
+
+fn gossip(node: u64, heartbeat: u64, standing: Standing) -> Gossip {
+    let sender = News { card: card(node), heartbeat, keeps_for: Vec::new(), standing };
+    let (others, accusations, wanted) = Default::default();
+    Gossip {
+        sender,
+        others,
+        accusations,
+        layout: LayoutId { founding: 0, version: 1 },
+        wants_reply: false,
+        wanted,
+    }
 }
 
 fn address(node: u64) -> Address {

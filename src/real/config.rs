@@ -216,6 +216,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     })?;
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
+    members::default_host(&mut node, members, &data);
     storage(&mut node, &file.storage, &data, members)?;
 
     // The core checks that the settings are mutually consistent.

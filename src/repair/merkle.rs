@@ -225,7 +225,7 @@ impl Forest {
 }
 
 /// Returns the slots in a group, in ascending order.
-pub(super) fn slots_of(group: u8) -> impl Iterator<Item = Slot> {
+pub fn slots_of(group: u8) -> impl Iterator<Item = Slot> {
     assert!(group < GROUPS, "no such group");
     let first = u16::from(group) * SLOTS_PER_GROUP;
     (first..first + SLOTS_PER_GROUP).map(Slot)

@@ -269,6 +269,9 @@ impl World {
     /// Adds a fault, which starts at its scheduled time, or immediately if that time has passed.
     pub fn add_fault(&mut self, fault: Fault) {
         let (index, at) = (self.faults.len(), fault.at.max(self.now));
+        if let Action::Restore { age, .. } = fault.action {
+            self.queue.schedule(Instant(at.0.saturating_sub(age.0)).max(self.now), Event::Copy { index });
+        }
         self.faults = self.faults.iter().cloned().chain([fault]).collect();
         self.effects.push(Effect::default());
         self.queue.schedule(at, Event::Fault { index });

@@ -442,6 +442,7 @@ fn a_hot_counter_does_not_hold_up_the_sweep() {
         table.deliver();
     }
     assert_eq!(storing(&mut table, "key"), [0; 0]);
+    assert_eq!(table.count(Fact::SweepFetched), 0);
 }
 
 /// Node 2 is not sure of its own series after the power cut, so only its floor shows how far the cluster has swept.

@@ -16,6 +16,7 @@
 //! - `types`: counters, sets, registers and maps.
 //! - `redis`: Redis commands and their replies, key listings, and cluster clients.
 //! - `large`: values of the largest configurable size.
+//! - `settings`: settings that change across a restart, and keys at their size limit.
 //! - `garbage`: invalid input on both ports.
 //! - `crowds`: thousands of connections, and clients that do not read their replies.
 //! - `faulty_disk`: hung and full disks.
@@ -52,6 +53,7 @@ mod operator;
 mod peer_tls;
 mod redis;
 mod refusals;
+mod settings;
 mod strangers;
 mod strong;
 mod tls;

@@ -276,3 +276,57 @@ fn the_debugger_and_the_report_use_the_same_operation_numbers() {
     }
     assert!(text(&answer_at("0", "why op 4")["error"]).contains("from 1 to 3"));
 }
+
+/// Runs the debugger on three nodes, of which n1 receives a put of A at 1 s and then `operation`.
+fn debug_after_a_put(name: &str, operation: &str, rest: &str, commands: &str) -> String {
+    let folder = Folder::new(name);
+    let path = folder.0.join("run.toml");
+    let operations = ["at = '1s', op = 'put', value = 'A'", operation]
+        .map(|it| format!("{{ {it}, client = 0, key = 'k0', node = 'n1' }}"));
+    let text = format!(
+        "cluster.nodes = 3\nrun.duration = '8s'\nclients.operations = [{}]\n{rest}",
+        operations.join(", ")
+    );
+    fs::write(&path, text).expect("a file");
+    debug(path.to_str().expect("valid UTF-8"), "1", commands)
+}
+
+#[test]
+fn a_delayed_value_is_traced_to_its_own_write() {
+    let delay =
+        "[[fault]]\ndelay = { at = '900ms', for = '1s', to = ['n3'], by = { min = '300ms', max = '300ms' } }";
+    let told = debug_after_a_put(
+        "delayed",
+        "at = '1100ms', op = 'put', value = 'B'",
+        delay,
+        "until n3 has k0; why n3 k0",
+    );
+    assert!(told.contains("put k0 = A") && !told.contains("put k0 = B"), "{told}");
+}
+
+#[test]
+fn the_debugger_shows_when_a_value_expires() {
+    let told =
+        debug_after_a_put("expiring", "at = '2s', op = 'expire', expires = '500ms'", "", "goto 3s; show k0");
+    for expected in ["has A until 2.5s", "expire k0 until 2.5s", "expired on this node"] {
+        assert!(told.contains(expected), "{told}");
+    }
+}
+
+#[test]
+fn the_debugger_can_restore_a_copy_that_is_yet_to_be_taken() {
+    let commands = "goto 500ms; fault restore = { at = '3s', node = 'n2', age = '2200ms', for = '10ms' }";
+    let told = debug_after_a_put(
+        "restored",
+        "at = '2s', op = 'get'",
+        "",
+        &format!("{commands}; until fact old_copy_noticed; show n2"),
+    );
+    assert!(told.contains("restoring its disk"), "{told}");
+}
+
+#[test]
+fn an_explanation_admits_that_its_time_has_run_out() {
+    let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json", "--time", "1us"]));
+    assert!(explained["needed"]["tried"] == 0 && explained["needed"]["skipped"] != 0, "{explained}");
+}

@@ -24,7 +24,7 @@ use crate::causal::types::part::{Cleared, PartContent, TypedPart};
 
 impl TypedPart {
     /// Returns whether the part is the record of a deleted counter. A write never replaces such a part directly.
-    pub(in crate::causal) fn is_record(&self) -> bool {
+    pub fn is_record(&self) -> bool {
         matches!(self.content, PartContent::Cleared(_))
     }
 

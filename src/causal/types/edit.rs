@@ -76,6 +76,11 @@ impl Edit {
         matches!(self.update, Update::Count(_))
     }
 
+    /// Returns whether the edit may add a member, a field or a counter.
+    pub fn adds(&self) -> bool {
+        matches!(self.update, Update::Count(_) | Update::Add(_) | Update::Assign(_))
+    }
+
     /// Returns whether the edit removes a member or a field.
     pub fn removes(&self) -> bool {
         matches!(self.update, Update::TakeOut(_) | Update::Clear)

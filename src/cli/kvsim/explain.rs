@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::string::String;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant as RealInstant;
 use std::{format, fs};
 
@@ -22,23 +21,13 @@ const OPERATIONS_MAX: usize = 20;
 pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     let (ended, setting, from) = smallest(typed)?;
     let jobs = jobs(typed.effort.jobs);
-    let (began, is_late) = (RealInstant::now(), AtomicBool::new(false));
-    // An event whose rerun is skipped stays unmarked, as if the run had failed again.
-    let skips = || {
-        let skips = began.elapsed().as_nanos() >= typed.effort.time.0.into();
-        is_late.fetch_or(skips, Ordering::Relaxed);
-        skips
-    };
+    let began = RealInstant::now();
+    let has_time = || began.elapsed().as_nanos() < typed.effort.time.0.into();
     let found = quietly(|| {
         Explanation::find(&ended, &setting, from, &|count, fails| {
-            parallel::map(count, jobs, &|place| skips() || fails(place))
+            parallel::map(count, jobs, &|place| has_time().then(|| fails(place)))
         })
     });
-    if is_late.into_inner() {
-        std::eprintln!(
-            "kvsim: some reruns were skipped, so marks may be missing. Allow more time with --time"
-        );
-    }
     let Some(explanation) = found else {
         return Err(format!(
             "kvsim: nothing to explain, because the verdict is {}: only safety and liveness failures can \

@@ -220,9 +220,23 @@ pub fn next(
         return None;
     }
     update_hosts(&mut members, known.iter().map(|(card, _)| *card));
+    successor(placement, n, members, lost, is_ordered)
+}
+
+/// Returns the next layout, or `None` if it would needlessly reduce the number of copies. A mistake in the `host`
+/// settings must not do that on its own.
+fn successor(
+    placement: &Placement,
+    n: u8,
+    mut members: Vec<Member>,
+    lost: Vec<NodeId>,
+    is_ordered: bool,
+) -> Option<Result<Layout, LayoutError>> {
+    let (current, is_optional) = (placement.layout(), !is_ordered && lost.is_empty());
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
-    Some(current.next(n, members, lost))
+    let loses_copies = |next: &Layout| is_optional && next.copies() < current.copies();
+    Some(current.next(n, members, lost)).filter(|next| !next.as_ref().is_ok_and(loses_copies))
 }
 
 /// Returns whether a new member would keep the total capacity within its limit. A node that does not fit must be left

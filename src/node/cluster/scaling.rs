@@ -78,9 +78,11 @@ impl Scaling {
         }
         let load = self.load(me, placement, view);
         env.out.facts.extend(self.reverses(load.members).then_some(Fact::ResizeReversed));
-        let sizes = (load.members, wanted_with(load, &self.weigh_zones(load, placement, view)));
-        self.wanted =
-            (placement.id(), self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono));
+        // A single lost frame causes a hint, so hints postpone a shrink without restarting its wait.
+        let lasting = ClusterLoad { has_hints: false, ..load };
+        let sizes = (load.members, wanted_with(lasting, &self.weigh_zones(lasting, placement, view)));
+        let wanted = self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono);
+        self.wanted = (placement.id(), if load.has_hints { wanted.max(load.members) } else { wanted });
     }
 
     /// Updates `zones`, and returns the load on each of them.

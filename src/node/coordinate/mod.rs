@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::invariant::Broken;
-use crate::base::limits::{EDITS_MAX, KEY_MAX, siblings_bytes_max};
+use crate::base::limits::{EDITS_MAX, KEY_MAX, VALUE_MAX, siblings_bytes_max};
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::{Edit, edits_are_valid};
@@ -202,13 +202,15 @@ impl Coordinator {
         if !key_is_valid(&request.key) {
             return Err(Rejection::KeyLength { max: KEY_MAX as u32 });
         }
-        let bytes_max = siblings_bytes_max(ctx.config.value_max as usize);
+        let value_max =
+            if request.command.adds_no_data() { VALUE_MAX } else { ctx.config.value_max as usize };
+        let bytes_max = siblings_bytes_max(value_max);
         if let Command::Edit { edits } = &request.command
             && !edits_are_valid(edits, bytes_max)
         {
             return Err(Rejection::Edits { max: EDITS_MAX as u32, bytes: bytes_max as u32 });
         }
-        if request.command.value_bytes() > ctx.config.value_max as usize {
+        if request.command.value_bytes() > value_max {
             return Err(Rejection::ValueLength { max: ctx.config.value_max });
         }
         if consistency.timeout == Duration::ZERO || consistency.timeout > TIMEOUT_MAX {

@@ -7,11 +7,14 @@
 use alloc::collections::BTreeMap;
 
 use crate::base::id::NodeId;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::repair::exchange::Exchange;
 use crate::repair::merkle::SLOTS_PER_GROUP;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
+
+/// How long a pass may stay open before the node starts a sweep to complete it.
+const PASS_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Agreement {
@@ -49,6 +52,16 @@ impl Agreement {
         left & differing == 0
     }
 
+    /// Abandons the open passes, whose peers may no longer be replicas.
+    pub fn relocate(&mut self) {
+        self.open.clear();
+    }
+
+    /// Returns whether a group of slots has differed for so long that its hashes may never match.
+    pub fn is_stalled(&self, now: Instant) -> bool {
+        self.open.values().any(|&(began, _)| now.since(began) > PASS_MAX)
+    }
+
     /// Returns a time such that node `me` has every write that any other replica held at that time. Returns `None` if
     /// `me` has not yet completed a pass with every replica under the newest layout.
     pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
@@ -76,5 +89,7 @@ mod tests {
         assert_eq!(note(2, Some(6), 30), None, "a group that still differs must keep the pass open");
         assert_eq!(note(2, Some(5_000), 40), Some(10));
         assert_eq!(note(2, None, 50), Some(20));
+        note(2, Some(5), 60);
+        assert_eq!([60, 61].map(|at| agreement.is_stalled(Instant(at) + PASS_MAX)), [false, true]);
     }
 }

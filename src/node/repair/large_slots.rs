@@ -11,7 +11,7 @@ use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
 use crate::repair::merkle::LEAVES;
 
-/// A slot is large if one page of a listing has to scan this many entries.
+/// A slot is large if one page of a listing has to scan this many entries. A long value counts as several.
 const LARGE: usize = 8_192;
 /// The length of the pause after a scan, per scanned entry.
 const PAUSE_PER_ENTRY: Duration = Duration::from_micros(8);

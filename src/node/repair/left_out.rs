@@ -22,9 +22,9 @@ use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
+use crate::node::repair::late_frames::fetch_from_replicas;
 use crate::node::replica::store::Store;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
-use crate::repair::exchange::Exchange;
 use crate::ring::token::slot_of;
 
 /// Returns the message as this node should handle it, or `None` if the node refuses it. `sweep` is this node's
@@ -40,11 +40,7 @@ pub fn screen(
         && is_overtaken_proposal(key, ask, sweep, store, ctx)
     {
         ctx.fact(Fact::LeftOutRefused);
-        // If a replica has the value, this node gets it from there, and accepts the proposal when it is resent.
-        let (slot, me) = (slot_of(key), ctx.me());
-        for &node in ctx.placement?.replicas(slot).iter().filter(|&&node| node != me) {
-            ctx.send(node, Message::exchange(Exchange::Want { slot, keys: [key.clone()].into() }));
-        }
+        fetch_from_replicas(key, ctx);
         return None;
     }
     let is_write = matches!(message, Message::Store { .. } | Message::Hint { .. } | Message::Register { .. });

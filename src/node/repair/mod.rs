@@ -20,15 +20,18 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod comparison;
 pub mod damage_age;
 pub mod deliveries;
 pub mod large_slots;
+pub mod late_frames;
 pub mod left_out;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
 pub mod reindex;
 pub mod sent_pages;
+pub mod streak;
 pub mod surplus;
 pub mod swept;
 pub mod table;
@@ -53,6 +56,7 @@ use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::sent_pages::SentPages;
+use crate::node::repair::streak::Streak;
 use crate::node::repair::surplus::SurplusRemoval;
 use crate::node::repair::table::TableRepair;
 use crate::node::repair::tombstones::Sweep;
@@ -84,6 +88,8 @@ pub struct Repair {
     pub(in crate::node) rebuild: Rebuild,
     pub(in crate::node) surplus: SurplusRemoval,
     pub(in crate::node) sweep: Sweep,
+    /// The read errors that keep this node from yielding to another cluster.
+    pub(in crate::node) survey_errors: Streak,
 }
 
 impl Repair {
@@ -103,6 +109,7 @@ impl Repair {
             rebuild: Rebuild::default(),
             surplus: SurplusRemoval::default(),
             sweep,
+            survey_errors: Streak::default(),
         }
     }
 
@@ -129,6 +136,17 @@ impl Repair {
         }
     }
 
+    /// Counts a sweep's comparison as a pass with every replica. A hot key can keep ordinary passes open for ever.
+    pub fn credit_sweep(&mut self, replica: &mut Replica, ctx: &Context) {
+        let (Some(began), Some(placement)) = (self.sweep.compared_since.take(), ctx.placement) else {
+            return;
+        };
+        for node in placement.partners(ctx.me()) {
+            self.agreement.note(node, None, placement, began);
+            replica.numbering.has_keys_of(node, placement.partners(ctx.me()));
+        }
+    }
+
     /// Handles a peer's confirmation that the frames before the ping `op` have left the link.
     pub fn on_pong(&mut self, from: NodeId, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.sent_pages.on_pong(from, op, ctx);
@@ -139,6 +157,7 @@ impl Repair {
     pub fn resume(&mut self, replica: &Replica, ctx: &mut Context) {
         self.rebuild.ask(replica, ctx);
         self.catch_up.ask(replica, ctx);
+        self.sweep.comparison.iter_mut().for_each(|comparison| comparison.ask(replica, ctx));
     }
 
     /// Returns whether this node is currently taking part in Merkle comparisons. During a copy, nearly all leaves
@@ -217,17 +236,24 @@ impl Repair {
                     self.sent_pages.send(from, tag, page, replica, ctx);
                 }
             }
-            Action::Receive(page, floor) => self.rebuild.on_page(from, page, &floor, replica, ctx),
+            Action::Receive(page, floor) => match &mut self.sweep.comparison {
+                Some(comparison) if comparison.fetches() => comparison.on_page(from, page, replica, ctx),
+                _ => self.rebuild.on_page(from, page, &floor, replica, ctx),
+            },
             Action::Take(content, floor)
                 if answers(self.table.tag()) && self.table.has_asked(from, &content.part) =>
             {
                 self.table.on_content(from, content, floor, ctx);
             }
             Action::Take(..) => ctx.fact(Fact::ContentIgnored),
-            Action::Agree { series, groups } if answers(self.sweep.tag()) => {
-                self.sweep.on_agreed(from, series, groups);
+            Action::Agree { series, groups } => {
+                if let Some(comparison) = &mut self.sweep.comparison
+                    && comparison.series == series
+                    && answers(Some(comparison.tag))
+                {
+                    comparison.on_agreed(from, groups, ctx.now.mono);
+                }
             }
-            Action::Agree { .. } => {}
             Action::Postpone(roots) => {
                 if let Some(last) = sent {
                     self.catch_up.postpone(from, last, roots, ctx.now.mono);

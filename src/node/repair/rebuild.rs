@@ -35,6 +35,7 @@
 
 use core::ops::Range;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -44,6 +45,7 @@ use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::repair::streak::Streak;
 use crate::node::repair::swept::{self, SourceFloors};
 use crate::node::repair::table::READ_ERRORS_PASS;
 use crate::node::repair::transfer::{Transfer, everything};
@@ -69,8 +71,10 @@ pub struct Rebuild {
     task: Option<RebuildTask>,
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
-    /// The time at which a source first reported read errors during the rebuild of a lost disk.
-    errors_since: Option<Instant>,
+    /// The read errors that each source has reported during the rebuild of a lost disk.
+    errors: BTreeMap<NodeId, Streak>,
+    /// The age of the errors that last caused slots to be postponed.
+    errors_age: Duration,
     /// The earliest time at which this node requests the postponed slots again.
     retry_at: Instant,
     /// The earliest time for a new transfer while this node has read errors of its own.
@@ -121,9 +125,9 @@ impl Rebuild {
         }
         let is_due = why == Why::SlotsGained || self.retry_at <= ctx.now.mono;
         let is_retry = self.task.take_if(|task| is_due && task.is_exhausted(placement, ctx)).is_some();
-        if let Some(since) = self.errors_since.filter(|_| is_retry) {
+        if is_retry {
             // Each attempt puts load on a failing disk, so the pauses grow with the age of the errors.
-            self.retry_at = ctx.now.mono + Duration(ctx.now.mono.since(since).0 / 4);
+            self.retry_at = ctx.now.mono + self.errors_age.divided(4);
         }
         let job = self.task.get_or_insert_with(|| {
             let is_missing = |slot| !replica.completeness.received().contains(slot);
@@ -203,8 +207,10 @@ impl Rebuild {
         if is_compared
             && floor.has_read_errors
             && job.why == Why::DiskLost
-            && ctx.now.mono.since(*self.errors_since.get_or_insert(ctx.now.mono)) < READ_ERRORS_PASS
+            && let age = self.errors.entry(from).or_default().note(ctx.now.mono, READ_ERRORS_PASS.divided(2))
+            && age < READ_ERRORS_PASS
         {
+            self.errors_age = age;
             job.postpone(from, &page.content.unknown, replica, ctx);
         }
         let (covered, swept) = (page.content.covered(), page.swept);

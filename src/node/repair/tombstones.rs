@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
 //! | `delivered` | It has delivered the hints that it held by then, so each older write is on a replica or lost. |
-//! | `compared` | It has found that its data matches every other replica's and has synced that data to disk. |
+//! | `compared` | Its disk has every older write that any other replica has ([`Comparison`]). |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
 //! Once all nodes have completed the last stage, each node removes the tombstones from the older series. No node leads
@@ -42,11 +42,11 @@ use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 
+use crate::node::repair::comparison::Comparison;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, promises};
 use crate::node::timer::Timer;
-use crate::repair::exchange::{self, Exchange};
 use crate::ring::placement::Placement;
 use crate::storage::{OnDamage, Position};
 
@@ -62,7 +62,11 @@ pub struct Sweep {
     began: Instant,
     /// The first operation of the current series; `None` once all earlier operations have finished.
     first_op: Option<OpId>,
-    comparison: Option<Comparison>,
+    pub(super) comparison: Option<Comparison>,
+    /// The highest series that this node has reported as compared. Peers may still act on a withdrawn report.
+    ever_compared: u32,
+    /// The start of a comparison that has just ended.
+    pub(super) compared_since: Option<Instant>,
     /// The pending floor and its log position. The floor has been written to the log but has not yet taken effect.
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
@@ -91,21 +95,6 @@ pub struct SweepWait {
     pub warnings: u64,
 }
 
-/// The comparison of this node's data with that of the other replicas.
-#[derive(Clone, Debug, Hash)]
-struct Comparison {
-    /// Distinguishes the replies from those to an earlier run, which may have compared data that it then lost.
-    tag: OpId,
-    series: u32,
-    layout: u64,
-    /// For each replica, the groups of slots whose data may still differ (one bit per group).
-    left: BTreeMap<NodeId, u128>,
-    /// The time at which this node last asked the remaining replicas for a comparison.
-    asked: Instant,
-    /// The log position that covers the compared data.
-    position: Position,
-}
-
 impl Sweep {
     /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero. A
     /// floor of zero is raised to 1, because there are no writes below series 1.
@@ -116,6 +105,8 @@ impl Sweep {
             began: now,
             first_op: None,
             comparison: None,
+            ever_compared: floor,
+            compared_since: None,
             recorded: None,
             removes: 0,
             removes_since: now,
@@ -137,10 +128,21 @@ impl Sweep {
         self.progress
     }
 
+    /// Returns the furthest progress that the other nodes may be relying on.
+    pub fn promised(&self) -> SweepProgress {
+        SweepProgress { compared: self.ever_compared, ..self.progress }
+    }
+
     /// Returns the series that this node should start now, if any. `newest` is the newest series that any node has
-    /// started. A node that is already on that series starts the next one only if its deleted-key index is not empty
-    /// and the last sweep has completed.
-    pub fn next_series(&self, newest: u32, replica: &mut Replica, ctx: &mut Context) -> Option<u32> {
+    /// started. A node that is already on that series starts the next one only if the last sweep has completed and
+    /// another one has work to do.
+    pub fn next_series(
+        &self,
+        newest: u32,
+        is_repair_stalled: bool,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<u32> {
         let series = ctx.identity.series;
         replica.numbering.look_around(ctx);
         if newest > series && !replica.numbering.is_current() {
@@ -157,8 +159,9 @@ impl Sweep {
             return Some(newest);
         }
         let has_ended = self.removes >= series && self.next.is_none();
-        if has_ended && replica.completeness.is_in_doubt(replica.store.floor.series()) {
-            // Only a sweep extends the floor to the slots in doubt.
+        if has_ended && (is_repair_stalled || replica.completeness.is_in_doubt(replica.store.floor.series()))
+        {
+            // Only a sweep compares the busiest slots, and only a sweep extends the floor to the slots in doubt.
             return Some(series + 1);
         }
         if !has_ended || replica.store.is_all_swept {
@@ -236,10 +239,11 @@ impl Sweep {
         self.wait = wait;
     }
 
-    /// Handles a layout change. A new floor that has not yet taken effect is discarded, because it was computed for
-    /// this node's previous slots.
-    pub fn relocate(&mut self) {
-        self.recorded = None;
+    /// Voids this node's comparison, unless its floor has already taken effect. For example, a comparison says nothing
+    /// about the slots and partners of a new layout.
+    pub fn compare_again(&mut self) {
+        (self.comparison, self.recorded) = (None, None);
+        self.progress.compared = self.progress.known;
     }
 
     /// Returns the minimum progress across all [`participants`].
@@ -251,28 +255,14 @@ impl Sweep {
     /// Continues comparing this node's data with every other replica's. The comparison completes once no differences
     /// remain.
     fn compare(&mut self, series: u32, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
-        let (me, layout) = (ctx.me(), placement.id().number());
-        let (now, position) = (ctx.now.mono, replica.store.appended());
-        let comparison = self.comparison(series, placement, position, ctx);
-        if comparison.left.is_empty() {
-            if comparison.position <= replica.store.engine.durable() {
-                self.progress.compared = series;
-                self.comparison = None;
-            }
-            return;
+        let comparison = self.comparison(series, placement, replica, ctx);
+        if comparison.is_complete(replica) {
+            self.compared_since = Some(comparison.began);
+            (self.progress.compared, self.comparison) = (series, None);
+            self.ever_compared = self.ever_compared.max(series);
+        } else {
+            comparison.round(placement, replica, ctx);
         }
-        if now.since(comparison.asked) < ctx.config.exchange_every {
-            return;
-        }
-        (comparison.asked, comparison.position) = (now, position);
-        comparison.left.retain(|&node, left| {
-            let hashes = exchange::hashes(&replica.store.forest, *left, &placement.shared(node, me));
-            *left = hashes.iter().fold(0, |groups, &(group, _)| groups | 1 << group);
-            if *left > 0 {
-                ctx.send_tagged(node, comparison.tag, Exchange::Census { layout, series, hashes });
-            }
-            *left > 0
-        });
     }
 
     /// Returns the comparison for `series`, which starts now unless it is already in progress.
@@ -280,15 +270,11 @@ impl Sweep {
         &mut self,
         series: u32,
         placement: &Placement,
-        position: Position,
+        replica: &Replica,
         ctx: &mut Context,
     ) -> &mut Comparison {
-        let layout = placement.id().number();
-        self.comparison.take_if(|comparison| (comparison.series, comparison.layout) != (series, layout));
-        self.comparison.get_or_insert_with(|| {
-            let left = placement.partners(ctx.me()).map(|node| (node, u128::MAX)).collect();
-            Comparison { tag: ctx.begin_question(), series, layout, left, asked: Instant::ZERO, position }
-        })
+        self.comparison.take_if(|comparison| comparison.series != series);
+        self.comparison.get_or_insert_with(|| Comparison::new(series, placement, replica, ctx))
     }
 
     /// Counts the groups that matched in a peer's comparison towards this node's own. If the peer coordinates a steady
@@ -307,28 +293,7 @@ impl Sweep {
         };
         let is_due = series > self.progress.compared && series == self.progress.delivered;
         if is_due && is_whole(placement, replica, ctx) {
-            let position = replica.store.appended();
-            self.comparison(series, placement, position, ctx).position = position;
-            self.on_agreed(from, series, groups);
-        }
-    }
-
-    /// Returns the tag of the comparison in progress.
-    pub fn tag(&self) -> Option<OpId> {
-        self.comparison.as_ref().map(|comparison| comparison.tag)
-    }
-
-    /// Records that a replica has the same data as this node in the given groups of slots.
-    pub fn on_agreed(&mut self, from: NodeId, series: u32, groups: u128) {
-        let Some(comparison) = self.comparison.as_mut().filter(|comparison| comparison.series == series)
-        else {
-            return;
-        };
-        if let Some(left) = comparison.left.get_mut(&from) {
-            *left &= !groups;
-            if *left == 0 {
-                comparison.left.remove(&from);
-            }
+            self.comparison(series, placement, replica, ctx).on_matched(from, groups, replica, ctx.now.mono);
         }
     }
 

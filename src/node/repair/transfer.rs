@@ -169,11 +169,23 @@ impl Transfer {
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert_run(run.clone()));
             }
         }
+        let copy = Some(Pass::new(one, ctx));
+        let all = all.into_iter().map(|(node, source)| (node, source.slots));
+        Transfer { copy, borders, ..Transfer::of_differences(all, placement, ctx) }
+    }
+
+    /// Prepares a transfer without a copy pass, for slots whose data this node mostly has.
+    pub fn of_differences(
+        sources: impl Iterator<Item = (NodeId, SlotSet)>,
+        placement: &Placement,
+        ctx: &mut Context,
+    ) -> Transfer {
+        let sources = sources.map(|(node, slots)| (node, TransferSource { slots, ..Default::default() }));
         Transfer {
             layout: placement.id().number(),
-            copy: Some(Pass::new(one, ctx)),
-            comparison: Pass::new(all, ctx),
-            borders,
+            copy: None,
+            comparison: Pass::new(sources.collect(), ctx),
+            borders: Vec::new(),
             is_held_back: false,
             throttle: Throttle::default(),
             began: ctx.now.mono,

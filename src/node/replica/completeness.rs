@@ -204,7 +204,10 @@ impl Completeness {
         // Under a layout that this node has skipped, the slots may have belonged to other nodes.
         let (me, is_continuous) = (ctx.me(), placement.history().versions().1 <= before.id().version);
         self.received.retain(|slot| {
-            is_continuous && placement.keeps(me, slot) && placement.has_same_replicas(before, slot)
+            is_continuous
+                && placement.keeps(me, slot)
+                && placement.has_same_replicas(before, slot)
+                && !placement.is_outdated(before.id(), slot)
         });
         self.record(store, ctx);
     }

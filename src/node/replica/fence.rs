@@ -80,4 +80,15 @@ mod tests {
             assert!(load(&mut replica.store, ctx.disk).expect("the disk works") > lost);
         });
     }
+
+    #[test]
+    fn a_fence_that_could_not_be_logged_is_logged_before_its_next_use() {
+        Bench::new(3).act(|replica, ctx| {
+            let (store, ballot) =
+                (&mut replica.store, RegisterBallot { round: 7, ..RegisterBallot::default() });
+            (store.fence.ballot, store.fence.is_unrecorded) = (Some(ballot), true);
+            assert_eq!(load(store, ctx.disk), Ok(ballot));
+            assert_eq!(store.note(keyspace::FENCE, ctx.disk), Ok(ballot));
+        });
+    }
 }

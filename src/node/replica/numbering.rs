@@ -386,10 +386,9 @@ impl Numbering {
     /// node's hints for the key.
     ///
     /// The node deletes a hint after handing it off, so `known` may be missing dots that have already been used.
-    /// The node reuses its last actor only if it still holds a
-    /// hint for the key and if `known` covers the last dot and includes that dot's actor. Otherwise, the write gets a
-    /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both actors
-    /// were chosen during the same run.)
+    /// The node reuses its last actor only if it still holds a hint for the key and if `known` covers the last dot and
+    /// includes that dot's actor. Otherwise, the write gets a new actor. (Two such actors collide with probability
+    /// 2^-30. Even then, their counters differ unless both actors were chosen during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
         match self.as_stand_in.get(key) {
             Some(&last) if known.covers(last) && known.names(last.actor) => last.actor,

@@ -24,7 +24,7 @@ const JUMP_AFTER: usize = 16;
 const JUMPS_MAX: usize = 32;
 
 /// Lists up to `max` keys from each of the `spans` in key order, each with the fingerprint of its siblings. The spans
-/// must differ only in their leaves, so that one scan serves them all. Also returns the number of entries scanned.
+/// must differ only in their leaves, so that one scan serves them all. Also returns the [`weight`] that was scanned.
 pub fn list(
     store: &mut Store,
     spans: &[Span],
@@ -40,7 +40,7 @@ pub fn list(
     let (mut listings, mut scanned) =
         (alloc::vec![Listing { entries: Vec::new(), end: true }; spans.len()], 0);
     store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
-        scanned += 1;
+        scanned += weight(value.len());
         let Some((_, key)) = keyspace::parse_data_key(engine_key) else { return true };
         let leaf = leaf_of(key);
         let Some(at) = spans.iter().position(|span| span.leaf == leaf && span.contains(key)) else {

@@ -2,6 +2,7 @@
 
 use std::format;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::string::ToString;
 
 use super::field::{Field, name, refuse, whole};
@@ -9,6 +10,7 @@ use crate::base::id::Address;
 use crate::file::Problem;
 use crate::member::gossip::Join;
 use crate::node::config::Config;
+use crate::real::host::folder;
 
 const MEMBERS_MAX: i64 = 64;
 
@@ -44,8 +46,15 @@ pub fn read(
             format!("{count} free ports starting at both `peer` and `http`"),
         ));
     }
-    node.site.host.get_or_insert_with(|| node.address.0.clone());
     Ok(count)
+}
+
+/// Gives the members of one process a common host. A stopped member may still be in the layout, so the first member
+/// keeps that host for as long as the second member's directory exists.
+pub fn default_host(node: &mut Config, members: u16, data: &Path) {
+    if members > 1 || folder::of_member(data, 1).is_dir() {
+        node.site.host.get_or_insert_with(|| node.address.0.clone());
+    }
 }
 
 fn collide(one: SocketAddr, other: SocketAddr) -> bool {

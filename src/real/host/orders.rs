@@ -7,6 +7,7 @@ use std::vec::Vec;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::node::cluster::plan::{Order, Orders};
+use crate::node::config::ConfigError;
 use crate::node::look::Look;
 use crate::node::status::{MemberStatus, Status};
 use crate::ring::layout::{Layout, LayoutError};
@@ -40,7 +41,10 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
             Change::Replicas(n) if placement.layout().n == *n => {
                 return Err(format!("ERR the cluster already keeps {n} replicas of each key"));
             }
-            Change::Replicas(n) => Orders { n: Some(*n), ..Orders::default() },
+            Change::Replicas(n) => {
+                check_defaults(*n, look)?;
+                Orders { n: Some(*n), ..Orders::default() }
+            }
             Change::Update if look.changed_members().is_empty() => {
                 return Err(UNCHANGED.into());
             }
@@ -53,6 +57,13 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
         });
     }
     Ok(orders)
+}
+
+/// Returns an error if `n` replicas could not satisfy the requests that use this node's defaults.
+fn check_defaults(n: u8, look: Look) -> Result<(), String> {
+    look.config().consistency.validate(n).map_err(|ConfigError { message, .. }| {
+        format!("ERR this node's default {message}: first lower it in every node's configuration")
+    })
 }
 
 fn is_named(member: &MemberStatus, name: &str) -> bool {

@@ -7,6 +7,7 @@ use std::string::String;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
+use crate::base::limits::EDITS_MAX;
 use crate::node::request::{Command, Options, Request};
 use crate::real::redis::action::{Action, Requests, request};
 use crate::real::redis::options::{self, Taker, Wishes};
@@ -82,7 +83,11 @@ pub fn with(words: &[&[u8]], interpret: impl Fn(&[&[u8]]) -> Action) -> Result<A
         Action::Ask { full: true, .. } => return Err(TWICE.to_owned()),
         Action::Ask { requests, shape, .. } => (requests, shape),
         Action::Task(Task { taker: Some(taker), touches, steps, .. }) => {
-            let options = options::parse(taker, &name, words)?.options;
+            let Wishes { options, id: None, .. } = options::parse(taker, &name, words)? else {
+                return Err(format!(
+                    "ERR ID covers one write of up to {EDITS_MAX} elements: split the command"
+                ));
+            };
             return Ok(Action::Task(Task { taker: Some(taker), touches, steps, options }));
         }
         Action::Reply(Value::Error(error)) => return Err(error),

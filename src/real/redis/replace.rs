@@ -1,12 +1,13 @@
 //! Replaces a key's entire value. Commands such as `COPY`, `RENAME` and `SUNIONSTORE` store their results this way.
 
-use std::collections::BTreeSet;
-use std::mem::discriminant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{discriminant, take};
+use std::slice;
 use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::limits::{EDITS_MAX, siblings_bytes_max};
+use crate::base::limits::{EDITS_MAX, SIBLINGS_BYTES_MAX, siblings_bytes_max};
 use crate::base::time::WallTime;
 use crate::causal::types::edit::{Edit, Update};
 use crate::causal::types::part::OVERHEAD;
@@ -18,30 +19,35 @@ use crate::real::redis::reply;
 
 /// Sets `key` to `next`, with the expiry time `until`. When a set replaces a set or a hash replaces a hash, only the
 /// differences are written, so other clients never see the key as missing. If the old value has a different type, or
-/// if both sets would not fit into the key together, the old value is deleted first.
+/// if the key would outgrow its limit on the way, the old value is deleted first.
 pub async fn replace(
     node: &Handle,
     key: &Bytes,
     next: Content,
     until: Option<WallTime>,
 ) -> Result<(), String> {
-    let max = siblings_bytes_max(node.server.node.value_max as usize);
+    let (value_max, all) = (node.server.node.value_max, edits(&Content::Nothing, &next));
+    let max = siblings_bytes_max(value_max as usize);
     match next {
         Content::Nothing => return node.write(key, Command::Delete { context: None }).await.map(drop),
         Content::Text(value) => {
             let expiry = until.map_or(Expiry::Never, Expiry::At);
             return node.write(key, Command::Put { value, context: None, expiry }).await.map(drop);
         }
-        _ if weight(&edits(&Content::Nothing, &next)) > max => {
+        _ if all.iter().any(|edit| edit.update.bytes() > value_max as usize) => {
+            return Err(reply::error(&Outcome::Rejected(Rejection::ValueLength { max: value_max })));
+        }
+        _ if weight(&all) > max => {
             return Err(reply::error(&Outcome::Rejected(Rejection::Large { max: max as u32 })));
         }
         Content::Set(_) | Content::Map(_) => {}
     }
     let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
     let Held { content: mut old, until: old_until, .. } = node.read(key).await?;
-    // Deleting a hash would not necessarily make room, because its counters leave records behind.
-    let fits = !matches!(old, Content::Set(_))
-        || weight(&edits(&Content::Nothing, &old)) + weight(&edits(&old, &next)) <= max;
+    let (fits, records) = (peak_weight(&old, &next) <= max, records_weight(&old));
+    if records + weight(&all) > (2 * max).min(SIBLINGS_BYTES_MAX) {
+        return Err(reply::error(&Outcome::Rejected(Rejection::Large { max: max as u32 })));
+    }
     if discriminant(&old) != discriminant(&next) || !fits {
         // A strong key holds only strings, so the first edit will be rejected.
         if old != Content::Nothing && !node.server.inbox.strong().cover(key) {
@@ -76,6 +82,29 @@ fn edits(old: &Content, next: &Content) -> Vec<Edit> {
 fn weight(edits: &[Edit]) -> usize {
     let field = |edit: &Edit| edit.field.as_ref().map_or(0, |field| field.len());
     edits.iter().filter(|edit| !edit.removes()).map(|edit| OVERHEAD + field(edit) + edit.update.bytes()).sum()
+}
+
+/// Returns the least size of the records that deleting `old` leaves behind.
+fn records_weight(old: &Content) -> usize {
+    let mut counters = edits(&Content::Nothing, old);
+    counters.retain(Edit::counts);
+    weight(&counters) + counters.len() * OVERHEAD
+}
+
+/// Returns the largest size that a key reaches while the edits turn `old` into `next`.
+fn peak_weight(old: &Content, next: &Content) -> usize {
+    let mut fields: BTreeMap<Option<Bytes>, usize> = BTreeMap::new();
+    let (mut size, mut peak) = (0, 0);
+    for edit in edits(&Content::Nothing, old).into_iter().chain(edits(old, next)) {
+        let (added, field) = (weight(slice::from_ref(&edit)), fields.entry(edit.field).or_default());
+        if edit.update == Update::Clear {
+            size -= take(field);
+        }
+        *field += added;
+        size += added;
+        peak = peak.max(size);
+    }
+    peak
 }
 
 /// Returns the edits that turn the set `old` into the set `next`. Additions come first, so that the set is never

@@ -17,6 +17,7 @@ use crate::sim::explain::words;
 use crate::sim::report::{failure, story};
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::swarm::draws;
+use crate::sim::world::fault::{Action, Fault};
 use crate::sim::world::{Change, World};
 
 /// The syntax and description of each command.
@@ -300,6 +301,14 @@ impl Debugger {
             let allowed = wrong.allowed.map(|allowed| format!(", allowed: {allowed}")).unwrap_or_default();
             complain(format!("{}{allowed}", wrong.message))
         })?;
+        let copies_the_past =
+            |fault: &Fault| matches!(fault.action, Action::Restore { age, .. } if fault.at < now + age);
+        if scenario.faults.iter().any(copies_the_past) {
+            return Err(
+                "the copy has to be taken first: go back by at least its age, and give the fault an `at`"
+                    .into(),
+            );
+        }
         let is_late = scenario.faults.iter().any(|fault| fault.at < now);
         let late = if is_late { "that time has passed, so the fault starts now\n" } else { "" };
         let Reply { text, data } = self.change(Edit::Faults { typed, faults: scenario.faults })?;
@@ -336,7 +345,13 @@ fn seconds(text: &str) -> Option<Instant> {
     let whole = Duration::parse(text).map(|span| Instant(span.0));
     whole.or_else(|| {
         let seconds: f64 = text.strip_suffix('s')?.parse().ok()?;
-        (0.0..1e9).contains(&seconds).then_some(Instant((seconds * 1e9) as u64))
+        // The times of events are printed in whole microseconds, and such a time has to include its event.
+        let rest = if text.split_once('.').is_some_and(|(_, digits)| digits.len() == "000000s".len()) {
+            999
+        } else {
+            0
+        };
+        (0.0..1e9).contains(&seconds).then(|| Instant((seconds * 1e9).round() as u64 + rest))
     })
 }
 

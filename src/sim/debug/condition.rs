@@ -29,7 +29,8 @@ enum What {
     Has(usize),
     Changes,
     Differs(Bytes),
-    Down(usize, NodeId),
+    /// The first host considers the second one down, under any of its identities.
+    Down(usize, usize),
     Fact(Fact, u64),
     Event(String),
     /// Matches any event on the given node.
@@ -47,11 +48,12 @@ pub struct Condition {
 
 /// Converts a node name such as `n3` to a zero-based index.
 pub fn node(world: &World, name: &str) -> Result<usize, String> {
-    let number = name.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
+    let number = name.strip_prefix('n').and_then(|number| number.parse::<u64>().ok());
     let nodes = world.hosts().len();
     number
-        .filter(|number| (1..=nodes).contains(number))
-        .map(|number| number - 1)
+        .and_then(|number| {
+            host_of(NodeId(number)).filter(|&host| host < nodes && number <= world.hosts()[host].id().0)
+        })
         .ok_or_else(|| format!("{name} is not a node: expected a name from n1 to n{nodes}"))
 }
 
@@ -63,9 +65,7 @@ impl Condition {
             [who, "has", of] => (What::Has(node(world, who)?), Some(key(of))),
             [of, "changes"] => (What::Changes, Some(key(of))),
             [of, "differs"] => (What::Differs(key(of)), Some(key(of))),
-            [who, "down", whom] => {
-                (What::Down(node(world, who)?, world.hosts()[node(world, whom)?].id()), None)
-            }
+            [who, "down", whom] => (What::Down(node(world, who)?, node(world, whom)?), None),
             ["fact", name] => {
                 let fact = Fact::ALL.iter().copied().find(|fact| fact.name() == name);
                 let names = || Fact::ALL.iter().map(|fact| fact.name()).collect::<Vec<_>>().join(", ");
@@ -135,7 +135,7 @@ impl Condition {
             }
             What::Down(node, whom) => {
                 let core = world.hosts()[*node].node.as_ref();
-                core.is_some_and(|core| core.down().any(|id| id == *whom))
+                core.is_some_and(|core| core.down().any(|id| host_of(id) == Some(*whom)))
             }
             What::Fact(fact, before) => {
                 let count = world.facts().find(|(other, _)| other == fact).map_or(0, |(_, count)| count);

@@ -19,6 +19,7 @@ use crate::node::request::Rejection;
 use crate::node::wire;
 use crate::repair::hint::TargetHints;
 use crate::sim::drive::run::Ended;
+use crate::sim::explain::watched;
 use crate::sim::explain::words;
 use crate::sim::judge::history::{self, text};
 use crate::sim::judge::inspect::Inspect;
@@ -81,7 +82,7 @@ fn numbers(nodes: &[NodeId]) -> Value {
 
 /// Each node's copy of a key, and all operations on the key so far. A write lists the nodes whose copy covers it.
 pub fn key(world: &World, key: &Bytes) -> Value {
-    let reads: Vec<_> = world.hosts().iter().map(|host| (host, read(host, key))).collect();
+    let reads: Vec<_> = world.hosts().iter().map(|host| (host, watched::copy(host, key))).collect();
     let on = |(host, read): &(&Host, Option<Result<Siblings, Rejection>>)| {
         let now = host.clock.read(world.now()).wall;
         let exists = read.iter().flatten().next().map(|held| held.exists(now));
@@ -103,11 +104,6 @@ pub fn key(world: &World, key: &Bytes) -> Value {
         "nodes": reads.iter().map(on).collect::<Value>(),
         "operations": operations.collect::<Value>(),
     })
-}
-
-/// Returns a node's copy of a key, or `None` if the node is not running.
-fn read(host: &Host, key: &[u8]) -> Option<Result<Siblings, Rejection>> {
-    host.node.as_ref().map(|node| node.reader(&host.disk).read(key))
 }
 
 fn hints(host: &Host, key: &[u8]) -> Vec<Value> {
@@ -133,7 +129,8 @@ fn dot(Dot { actor, counter }: &Dot) -> Value {
 
 fn siblings(held: &Siblings) -> Value {
     let versions = held.versions().iter().map(|version| {
-        let (value, until) = (version.value.as_deref().map(text), version.until.map(|until| until.0));
+        let (value, until) =
+            (version.value.as_deref().map(text), held.version_until(version).map(|until| until.0));
         json!({ "dot": dot(&version.dot), "value": value, "stamp_ns": version.stamp.0, "until_ns": until })
     });
     let typed = held.holds_parts().and_then(|holds| held.view(holds)).map(|view| match view {
@@ -147,6 +144,7 @@ fn siblings(held: &Siblings) -> Value {
         "clock": { "floor": clock.floor(), "entries": dots(clock.entries()), "cloud": dots(clock.cloud()) },
         "versions": versions.collect::<Value>(),
         "typed": typed,
+        "until_ns": held.until().map(|until| until.0),
         "ballot": held.ballot().map(|it| json!({ "layout": it.newest, "round": it.round, "node": it.node.0 })),
     })
 }
@@ -195,7 +193,7 @@ pub fn differences(old: &World, new: &World) -> Value {
     let mut copies = Vec::new();
     for key in keys {
         for (was, is) in old.hosts().iter().zip(new.hosts()).filter(|(was, is)| was.is_up() && is.is_up()) {
-            let (old, new) = (copy(read(was, key)), copy(read(is, key)));
+            let (old, new) = (copy(watched::copy(was, key)), copy(watched::copy(is, key)));
             if old != new {
                 copies.push(json!({ "key": text(key), "node": is.id().0, "old": old, "new": new }));
             }

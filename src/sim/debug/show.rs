@@ -108,6 +108,7 @@ pub fn key(world: &World, key: &Bytes) -> String {
             _ => "",
         };
         text.push_str(&format!("  n{id:<3} {role:<11} has {}{hint}\n", watched::read(host, key)));
+        text.extend(versioning(world, host, key).map(|details| format!("{:19}{details}\n", "")));
     }
     let last =
         world.history().iter().enumerate().rev().filter(|(_, operation)| operation.key == *key).take(5);
@@ -121,6 +122,15 @@ pub fn key(world: &World, key: &Bytes) -> String {
         ));
     }
     text
+}
+
+/// Describes what decides the fate of a node's copy: its clock, the node's floor, its ballot and its expiry.
+fn versioning(world: &World, host: &Host, key: &Bytes) -> Option<String> {
+    let (node, held) = (host.node.as_ref()?, watched::copy(host, key)?.ok()?);
+    let mut text = format!("clock {}, floor {}", held.clock(), node.floor());
+    text.extend(held.ballot().map(|ballot| format!(", round {} by {}", ballot.round, ballot.node)));
+    text.extend(held.has_expired_data(host.clock.read(world.now()).wall).then_some(", expired on this node"));
+    (!held.is_empty() || node.replicas(key).contains(&host.id())).then_some(text)
 }
 
 /// Lists the next scheduled events.

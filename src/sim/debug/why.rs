@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::format;
+use std::iter::successors;
 use std::string::String;
 use std::vec::Vec;
 
@@ -11,10 +12,13 @@ use super::condition::Condition;
 use super::session::Session;
 use super::{Reply, show};
 use crate::base::bytes::Bytes;
+use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
+use crate::sim::explain::causes::Causes;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
 use crate::sim::report::{stats, story};
+use crate::sim::world::operation::Operation;
 
 /// The maximum number of rows in a diagram, not counting faults.
 const ROWS_MAX: usize = 40;
@@ -51,28 +55,63 @@ fn draw(rows: &[Row], width: usize) -> String {
 
 /// Traces the origin of a node's data for a key: which node or client sent it, where the sender got it, and so on.
 pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> Reply {
-    let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
+    let Recorder { rows, causes, .. } = repeat(session, Some(key.clone()), &mut |_| {});
     let addressed = format!(" to n{}: {}: ", node + 1, key.escape_ascii());
     let frames = show::frames(session.world(), Some(node));
     let coming: String = frames.split_inclusive('\n').filter(|frame| frame.contains(&addressed)).collect();
     let coming = if coming.is_empty() { coming } else { format!("still in flight\n{coming}") };
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
-    let Some(mut place) = rows.iter().rposition(is_change) else {
+    let hinted = format!("n{} has a hint", node + 1);
+    let is_hint = |row: &Row| row.changes.contains(&hinted);
+    let Some(place) = rows.iter().rposition(is_change).or_else(|| rows.iter().rposition(is_hint)) else {
         let text = format!("n{} has never had data for {}\n{coming}", node + 1, key.escape_ascii());
         return Reply { text, data: json!({ "events": [] }) };
     };
-    let mut path = std::vec![rows[place].clone()];
-    // If the data changed some time after arriving, the row has no sender, and the search continues on the same node.
-    while let Some(from) = rows[place].from.or(rows[place].to).filter(|from| matches!(from, Lane::Node(_))) {
-        let brought = |row: &Row| {
-            row.concerns_key && row.carries_data && row.kind != Kind::Lost && row.to == Some(from)
-        };
-        let Some(earlier) = rows[..place].iter().rposition(brought) else { break };
-        path.push(rows[earlier].clone());
-        place = earlier;
-    }
-    path.reverse();
+    let row = &rows[place];
+    let dot = row.gained.last().or(row.carried.last()).copied();
+    let writer = dot.and_then(|dot| writer(session, key, dot));
+    let path = origin(&rows[..=place], dot, writer.as_ref(), &causes);
     Reply { text: draw(&path, width) + &coming, data: json!({ "events": path }) }
+}
+
+/// Returns the operation that was acknowledged with `dot`. Its response may still be to come.
+fn writer(session: &mut Session, key: &Bytes, dot: Dot) -> Option<Operation> {
+    let (event, now) = (session.events(), session.world().now());
+    let is_open =
+        |session: &Session| session.world().open_operations().any(|one| one.key == *key && one.start <= now);
+    while is_open(session) && session.step() {}
+    let writer =
+        session.world().history().iter().find(|one| one.key == *key && one.dot() == Some(dot)).cloned();
+    session.go_to(event);
+    writer
+}
+
+/// Follows the write with `dot` from the last of the `rows` back to its client, and returns the steps in order. If the
+/// `writer` is unknown, the path goes back only as far as the events themselves prove.
+fn origin(rows: &[Row], dot: Option<Dot>, writer: Option<&Operation>, causes: &Causes) -> Vec<Row> {
+    let has = |dots: &[Dot]| dot.is_some_and(|dot| dots.contains(&dot));
+    let request = writer.and_then(|writer| {
+        rows.iter().find(|row| row.from == Some(Lane::Client(writer.client)) && row.at >= writer.start)
+    });
+    let previous = |&row: &&Row| {
+        // A write that did not arrive with the row was already on its node, or originated there.
+        let (node, before) = match has(&row.carried) {
+            true => (row.from?, causes.of(row.event)? + 1),
+            false => (row.to?, row.event),
+        };
+        let mut earlier =
+            rows.iter().filter(|it| it.concerns_key && it.kind != Kind::Lost && it.event < before);
+        let arrival = earlier.clone().find(|it| it.to == Some(node) && (has(&it.carried) || has(&it.gained)));
+        let is_cause = |it: &&Row| {
+            it.kind == Kind::Request
+                && it.carries_data
+                && causes.chain(row.event).any(|event| event == it.event)
+        };
+        arrival.or_else(|| request.or_else(|| earlier.rfind(is_cause))).filter(|it| it.event < row.event)
+    };
+    let mut path: Vec<Row> = successors(rows.last(), previous).cloned().collect();
+    path.reverse();
+    path
 }
 
 /// Explains why one node believes that another is down. Shows the last frame received from the other node, the first

@@ -308,8 +308,14 @@ fn causes(needed: &Needed) -> String {
         tried => format!("The run was repeated {tried} times, each time without one event."),
     };
     let is_tested = |mark: &char| ![MISSED, LOSS].contains(mark);
-    let none = (!needed.marks.values().any(is_tested)).then_some("No single omission prevents this failure.");
-    none.into_iter()
+    let caveat = match needed.skipped {
+        0 => (!needed.marks.values().any(is_tested)).then_some("No single omission prevents this failure."),
+        _ => {
+            Some("Time ran out before the remaining reruns, so marks may be missing: allow more with --time.")
+        }
+    };
+    caveat
+        .into_iter()
         .chain(used.map(|(_, meaning)| meaning))
         .fold(tried, |text, meaning| format!("{text} {meaning}"))
 }

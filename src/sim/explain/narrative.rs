@@ -8,10 +8,12 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::diagram::Diagram;
-use super::needed::{LOSS, MISSED, SENDER};
+use super::needed::{LOSS, MISSED, OMITTED, SENDER};
 use super::record::{Kind, Row};
 
 const SENTENCES_MAX: usize = 12;
+/// The number of faults that take precedence over requests and data.
+const FAULTS_FIRST: usize = 4;
 
 #[derive(Serialize)]
 pub struct Sentence {
@@ -27,6 +29,14 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     // A lost frame is often resent and lost again. Only the first loss is reported.
     let mut lost = BTreeSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
+    let mut faults: Vec<_> =
+        rows.iter_mut().filter(|(weight, _, row)| *weight == 4 && row.changed.is_empty()).collect();
+    faults
+        .sort_by_key(|(_, place, row)| (diagram.mark(row) == Some(OMITTED), !row.changes.is_empty(), *place));
+    faults.into_iter().rev().skip(FAULTS_FIRST).for_each(|(weight, ..)| *weight = 2);
+    // A loss begins with the first removal and is complete with the last.
+    let mut removals = rows.iter_mut().filter(|(.., row)| row.removes);
+    [removals.next(), removals.next_back()].into_iter().flatten().for_each(|(weight, ..)| *weight = 5);
     // Ties are broken in favour of the row closer to the failure.
     rows.sort_by_key(|(weight, place, _)| (*weight, *place));
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
@@ -39,10 +49,11 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
     let is_marked = diagram.mark(row).is_some_and(|mark| mark != SENDER);
     match row.kind {
         _ if row.is_excess || matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
+        Kind::Fault if row.what.ends_with(" ends") && row.changes.is_empty() => Some(2),
         Kind::Fault => Some(4),
         _ if row.is_too_late => Some(3),
         _ if is_marked && !row.changed.is_empty() => Some(3),
-        Kind::Request | Kind::Response => Some(3),
+        Kind::Request | Kind::Response => Some(if row.concerns_key { 3 } else { 2 }),
         // A data change that no message caused usually indicates data loss.
         Kind::Job | Kind::Change if !row.changed.is_empty() => Some(3),
         _ if is_marked || !row.changed.is_empty() => Some(2),
@@ -94,5 +105,15 @@ mod tests {
         let story = tell(&Diagram::new(&rows, &BTreeMap::from([(7, '*')]), 200));
         let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
         assert_eq!(events, [3, 4, 7].into_iter().chain(191..200).collect::<Vec<u64>>());
+    }
+
+    #[test]
+    fn many_faults_do_not_crowd_out_the_write_and_its_loss() {
+        let mut rows: Vec<Row> =
+            (0..30).map(|event| Row::new(event, Instant(event), Kind::Fault, "slow".into())).collect();
+        (rows[0].kind, rows[1].kind, rows[1].removes, rows[1].changed) =
+            (Kind::Request, Kind::Frame, true, [1].into());
+        let story = tell(&Diagram::new(&rows, &BTreeMap::from([(2, '*')]), 200));
+        assert_eq!([story[0].event, story[1].event, story[2].event], [0, 1, 2]);
     }
 }

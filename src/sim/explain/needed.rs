@@ -45,6 +45,8 @@ pub struct Needed {
     pub others: Vec<u64>,
     /// The number of events that were omitted, one at a time.
     pub tried: usize,
+    /// The number of reruns that were skipped for lack of time.
+    pub skipped: usize,
     /// The events that prevent the failure if they are delayed, each with the shortest delay that does so.
     pub late: Vec<Late>,
     /// Groups of frames with the same description. No single frame in a group is necessary for the failure, but the
@@ -73,8 +75,9 @@ fn nanoseconds<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S
     serializer.serialize_u64(span.0)
 }
 
-/// A function that maps a closure over all indices below a given count. It may use multiple threads.
-pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<bool> + 'a;
+/// A function that maps a closure over all indices below a given count. It may use multiple threads, and it
+/// returns `None` for each index that it has skipped for lack of time.
+pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<Option<bool>> + 'a;
 
 /// A passing run that differs from the failing run by a single change.
 pub struct Nearest {
@@ -91,10 +94,14 @@ impl Needed {
         let all = after_startup(rows);
         let rows = &all[..all.partition_point(|row| row.event <= last)];
         let omitted = candidates(rows, &[Kind::Request, Kind::Fault, Kind::Frame, Kind::Job], most);
-        let fails = map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit));
-        let mut needed = Needed { tried: omitted.len(), ..Needed::default() };
+        let mut needed = Needed::default();
+        let fails = needed
+            .count(map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit)));
+        needed.tried = omitted.len() - needed.skipped;
+        let mut results: Vec<_> = omitted.into_iter().zip(fails).collect();
+        results.sort_by_key(|(row, _)| row.event);
         let mut groups: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-        for (row, fails) in omitted.into_iter().zip(fails) {
+        for (row, fails) in results {
             match (row.kind, fails) {
                 (Kind::Frame, false) => needed.frames.push(row.event),
                 (_, false) => needed.others.push(row.event),
@@ -109,13 +116,20 @@ impl Needed {
         needed
     }
 
+    /// Counts the skipped reruns. Their events stay unmarked, as if the run had failed again.
+    fn count(&mut self, fails: Vec<Option<bool>>) -> Vec<bool> {
+        self.skipped += fails.iter().filter(|fails| fails.is_none()).count();
+        fails.into_iter().map(|fails| fails.unwrap_or(true)).collect()
+    }
+
     fn find_late(&mut self, trial: &Trial, rows: &[Row], most: usize, map: &Map) {
         let timed = candidates(rows, &[Kind::Request, Kind::Frame, Kind::Sync, Kind::Response], most / 3);
         let is_timed = |row: &&Row| !row.is_routine || self.frames.contains(&row.event);
         let mut timed: Vec<u64> = timed.into_iter().filter(is_timed).map(|row| row.event).collect();
+        timed.sort_unstable();
         for delay in DELAYS {
             let fails = map(timed.len(), &|place| trial.fails_despite(timed[place], Change::Delay(delay)));
-            let mut fails = fails.into_iter();
+            let mut fails = self.count(fails).into_iter();
             timed.retain(|&event| {
                 let fails = fails.next() == Some(true);
                 self.late.extend((!fails).then_some(Late { event, delay }));
@@ -127,7 +141,7 @@ impl Needed {
     /// Finds the groups of similar frames on which the failure depends.
     fn find_alike(&mut self, trial: &Trial, mut groups: Vec<(&str, Vec<u64>)>, map: &Map) {
         let fails = map(groups.len(), &|place| trial.fails_without_all(groups[place].1[0], groups[place].0));
-        let mut fails = fails.into_iter();
+        let mut fails = self.count(fails).into_iter();
         groups.retain(|_| fails.next() == Some(false));
         self.alike = groups.into_iter().map(|(_, events)| events).collect();
     }
@@ -178,7 +192,7 @@ fn after_startup(rows: &[Row]) -> &[Row] {
     &rows[rows.iter().position(|row| matches!(row.kind, Kind::Request | Kind::Fault)).unwrap_or_default()..]
 }
 
-/// Returns at most `most` events of the given kinds, in order. For a fault, only its start counts. Requests and faults
+/// Returns at most `most` events of the given kinds, by rank. For a fault, only its start counts. Requests and faults
 /// rank highest, followed by events that involve the key; routine frames rank lowest. Ties are broken in favour of
 /// events closer to the failure.
 fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> {
@@ -194,6 +208,5 @@ fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> 
     let mut ranked: Vec<(u8, &Row)> = rows.iter().filter_map(|row| Some((rank(row)?, row))).collect();
     ranked.sort_by_key(|(rank, row)| (*rank, Reverse(row.event)));
     ranked.truncate(most);
-    ranked.sort_by_key(|(_, row)| row.event);
     ranked.into_iter().map(|(_, row)| row).collect()
 }

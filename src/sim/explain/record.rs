@@ -14,6 +14,7 @@ use super::words;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::time::Instant;
+use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
 use crate::node::timer::Timer;
 use crate::node::wire;
@@ -98,6 +99,15 @@ pub struct Row {
     /// The numbers of the nodes whose data for the key changed during this event.
     #[serde(skip)]
     pub changed: Vec<u32>,
+    /// The writes to the key that the frame carries.
+    #[serde(skip)]
+    pub carried: Vec<Dot>,
+    /// The writes that the event added to the key's data, oldest first.
+    #[serde(skip)]
+    pub gained: Vec<Dot>,
+    /// Whether a node lost a field, a member or its last value of the key.
+    #[serde(skip)]
+    pub removes: bool,
     /// Whether the node is expected to act on the event because another node is waiting or a repair is due.
     #[serde(skip)]
     pub is_chance: bool,
@@ -128,6 +138,9 @@ impl Row {
             is_routine,
             carries_data,
             changed,
+            carried: Vec::new(),
+            gained: Vec::new(),
+            removes: false,
             is_chance: false,
             is_idle: true,
             is_excess: false,
@@ -154,8 +167,8 @@ pub struct Recorder {
     facts: Vec<u64>,
     /// The number of frames sent and log entries written before the last event.
     actions: u64,
-    /// Each node's generation and number of durable log entries when it last ran.
-    lives: BTreeMap<usize, (u32, u64)>,
+    /// Each node's generation, number of durable log entries and floor when it last ran.
+    lives: BTreeMap<usize, (u32, u64, u32)>,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -213,18 +226,23 @@ impl Recorder {
         }
         let nodes =
             world.hosts().iter().enumerate().filter_map(|(number, host)| Some((number, host.node.as_ref()?)));
-        self.lives
-            .extend(nodes.map(|(number, node)| (number, (node.sender().generation.count, node.durable().0))));
+        self.lives.extend(nodes.map(|(number, node)| {
+            (number, (node.sender().generation.count, node.durable().0, node.floor()))
+        }));
     }
 
     /// Describes a restart, including anything that the node has forgotten.
     fn restart(&self, world: &World, host: usize) -> String {
         let mut text = String::from("started");
-        let Some((node, &(before, durable))) = world.hosts()[host].node.as_ref().zip(self.lives.get(&host))
+        let Some((node, &(before, durable, floor))) =
+            world.hosts()[host].node.as_ref().zip(self.lives.get(&host))
         else {
             return text;
         };
         let (generation, recovered) = (node.sender().generation.count, node.appended().0);
+        if generation == 1 && node.placement().is_none() {
+            return text + " with an empty disk";
+        }
         if recovered < durable {
             text += &format!(
                 " with only {recovered} of the {durable} log entries that it had considered durable"
@@ -233,6 +251,9 @@ impl Recorder {
         if generation <= before {
             text +=
                 &format!(" (as generation {generation}, although it had already been generation {before})");
+        }
+        if node.floor() < floor {
+            text += &format!(", and its floor has fallen from {floor} to {}", node.floor());
         }
         text
     }
@@ -244,6 +265,8 @@ impl Recorder {
         let changed = watched.changed(world);
         let mut changes: Vec<(usize, String)> =
             changed.iter().map(|host| (*host, watched.data(*host).to_string())).collect();
+        let effects: Vec<_> =
+            changed.iter().map(|&host| (watched.gained(host), watched.has_shrunk(host))).collect();
         let mut synced = Vec::new();
         for (number, host) in world.hosts().iter().enumerate() {
             let Some(node) = &host.node else { continue };
@@ -262,7 +285,11 @@ impl Recorder {
         for (place, (host, what)) in changes.iter().enumerate() {
             let row = self.add(world, *host, what, by);
             // The list starts with the data changes; the remaining entries are hint changes.
-            row.changed.extend((place < changed.len()).then_some(*host as u32 + 1));
+            if let Some((gained, has_shrunk)) = effects.get(place) {
+                row.changed.push(*host as u32 + 1);
+                row.gained.extend(gained);
+                row.removes |= has_shrunk;
+            }
         }
         // The completion of a sync is a separate event.
         for host in synced {
@@ -360,7 +387,7 @@ impl Recorder {
                     to,
                     concerns_key,
                     carries_data,
-                    ..row(Kind::Request, story::request(operation))
+                    ..row(Kind::Request, story::request(operation) + &story::retry(world, operation))
                 })
             }
             Event::Answer { client, outcome, .. } => {
@@ -404,22 +431,25 @@ impl Recorder {
         let decoded = wire::decode(cluster, frame);
         let is_routine = decoded.as_ref().is_ok_and(|(_, message)| words::is_routine(message));
         let is_chance = decoded.as_ref().is_ok_and(|(_, message)| words::calls_for_action(message));
-        let (what, concerns_key, carries_data) = match decoded {
+        let (what, concerns_key, carries_data) = match &decoded {
             Ok((_, message)) => {
-                let operation = words::operation(&message);
-                let mut concerns = self.key.as_ref().is_some_and(|key| words::names(&message, key));
+                let operation = words::operation(message);
+                let mut concerns = self.key.as_ref().is_some_and(|key| words::names(message, key));
                 match operation {
                     Some((op, true)) => concerns = self.operations.contains(&(to, op)),
                     Some((op, false)) if concerns => drop(self.operations.insert((from, op))),
                     _ => {}
                 }
-                (words::message(&message), concerns, words::carries_data(&message))
+                (words::message(message), concerns, words::carries_data(message))
             }
             Err(error) => (error.to_string(), false, false),
         };
         let (from, to) = (Some(Lane::Node(from)), Some(Lane::Node(to)));
         let row = Row::new(event, at, Kind::Frame, what);
-        Row { from, to, concerns_key, carries_data, is_routine, is_chance, ..row }
+        let about_key = decoded.as_ref().ok().zip(self.key.as_ref()).filter(|_| concerns_key);
+        let carried = about_key.and_then(|((_, message), key)| words::payload(message, key));
+        let carried = carried.map(words::dots).unwrap_or_default();
+        Row { from, to, concerns_key, carries_data, carried, is_routine, is_chance, ..row }
     }
 }
 

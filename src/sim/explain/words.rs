@@ -6,7 +6,10 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::time::WallTime;
+use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
+use crate::causal::types::view::View;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::request::{Command, Outcome};
 use crate::node::timer::Timer;
@@ -17,6 +20,7 @@ use crate::repair::exchange::{Exchange, TransferPage};
 use crate::sim::drive::narrate;
 use crate::sim::report::story;
 use crate::sim::world::World;
+use crate::sim::world::clock::virtual_time;
 use crate::sim::world::event::Event;
 use crate::sim::world::operation::{End, shown};
 
@@ -24,17 +28,66 @@ use crate::sim::world::operation::{End, shown};
 pub fn data(siblings: &Siblings) -> String {
     let mut values: Vec<String> = Vec::new();
     for version in siblings.versions() {
-        values.push(version.value.as_deref().map_or("a deletion".into(), story::shown));
+        let described = |value| story::shown(value) + &expiry(siblings.version_until(version));
+        values.push(version.value.as_deref().map_or("a deletion".into(), described));
     }
     let typed = siblings.holds_parts().and_then(|holds| siblings.view(holds));
-    values.extend(typed.iter().map(|view| {
-        let members: Vec<String> = shown(view).iter().map(|member| story::shown(member)).collect();
-        format!("{{{}}}", members.join(" "))
-    }));
+    values.extend(typed.iter().map(|view| format!("{{{}}}{}", elements(view), expiry(siblings.until()))));
     match values.is_empty() {
         true if siblings.clock().is_empty() => "nothing".into(),
         true => "no value".into(),
         false => values.join(" and "),
+    }
+}
+
+fn expiry(until: Option<WallTime>) -> String {
+    until.map(|until| format!(" until {}", virtual_time(until))).unwrap_or_default()
+}
+
+fn elements(view: &View) -> String {
+    let elements: Vec<String> = match view {
+        View::Leaf(_) => shown(view).iter().map(|member| story::shown(member)).collect(),
+        View::Map(fields) => fields
+            .iter()
+            .map(|(name, leaf)| format!("{}={}", story::shown(name), elements(&View::Leaf(leaf.clone()))))
+            .collect(),
+    };
+    elements.join(" ")
+}
+
+/// Returns each actor's latest dot, which may belong to a removal, and then the dots of the data, oldest first.
+pub fn dots(siblings: &Siblings) -> Vec<Dot> {
+    let versions = siblings.versions().iter().map(|version| (version.stamp, version.dot));
+    let mut all: Vec<_> =
+        versions.chain(siblings.parts().iter().map(|part| (part.stamp, part.dot))).collect();
+    all.sort_unstable();
+    siblings.clock().entries().iter().copied().chain(all.into_iter().map(|(_, dot)| dot)).collect()
+}
+
+/// Returns the data in a message that concerns `key`.
+pub fn payload<'a>(message: &'a Message, key: &Bytes) -> Option<&'a Siblings> {
+    match message {
+        Message::Store { siblings, .. }
+        | Message::Hint { siblings, .. }
+        | Message::Fetched { held: Held::Siblings(siblings) | Held::Hints(siblings), .. } => Some(siblings),
+        Message::Register { ask, .. } => {
+            if let RegisterAsk::Accept(state) = &**ask {
+                Some(state)
+            } else {
+                None
+            }
+        }
+        Message::Registered { answer, .. } => {
+            if let RegisterAnswer::Holds { state, .. } = &**answer {
+                Some(state)
+            } else {
+                None
+            }
+        }
+        Message::Exchange(page) | Message::Tagged(_, page) => {
+            page.entries().iter().find(|(name, _)| name == key).map(|(_, siblings)| &**siblings)
+        }
+        _ => None,
     }
 }
 
@@ -199,7 +252,7 @@ pub fn message(message: &Message) -> String {
         Message::Stopping => "announces that it is stopping".into(),
         Message::Notices(_) => "notices about scaling".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
-        Message::Layouts(_) => "the layouts".into(),
+        Message::Layouts(history) => format!("the layouts up to version {}", history.id().version),
         Message::Decision(_) => "negotiates the next layout".into(),
         Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {
             format!("forwards {}", command(&forwarding.request.command))
@@ -261,6 +314,7 @@ pub fn message(message: &Message) -> String {
 pub fn ended(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Listed(_) => "the listed keys".into(),
+        Outcome::Typed { view: view @ View::Map(_), .. } => format!("found {{{}}}", elements(view)),
         outcome => story::result(&End::from(outcome.clone())),
     }
 }

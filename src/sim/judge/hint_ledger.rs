@@ -202,7 +202,7 @@ impl Keeper {
 }
 
 fn told(what: &str, DeletedHint { target, key, clock, .. }: &DeletedHint) -> String {
-    format!("{what} its hint for {target} (key {key:?}, clock {clock:?})")
+    format!("{what} its hint for {target} (key {key:?}, clock {clock})")
 }
 
 #[cfg(test)]

@@ -157,6 +157,11 @@ pub trait Inspect {
         self.node().look().damaged_tables()
     }
 
+    /// Returns the total size of the tables, in bytes.
+    fn table_bytes(&self) -> u64 {
+        self.node().look().storage().levels.iter().map(|level| level.bytes).sum()
+    }
+
     /// Returns the last log position that this node believes to be durable.
     fn durable(&self) -> Position {
         self.node().look().durable()

@@ -13,7 +13,9 @@ use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
 use crate::sim::scenario::verdict::Verdict;
+use crate::sim::shrink::failure::Failure;
 use crate::sim::world::World;
+use crate::sim::world::fault::Action;
 
 /// The maximum number of lines in a short report.
 pub const LINES_MAX: usize = 25;
@@ -115,7 +117,9 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
             false => format!("{}ns", at.0),
         };
         commands.push((with("kvsim explain"), "shows the cause"));
-        commands.push((with("kvsim shrink"), "finds a minimal failing run"));
+        if Failure::all(ended).first().is_none_or(|(failure, _)| failure.can_be_listed()) {
+            commands.push((with("kvsim shrink"), "finds a minimal failing run"));
+        }
         commands.push((format!("{} --at {at}", with("kvsim debug")), "opens a debugger"));
     }
     commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
@@ -153,6 +157,10 @@ pub fn next(commands: &[Suggestion], width: usize) -> String {
 /// Returns the promise that a check verifies, as worded in the manual.
 fn promise(check: &str) -> String {
     let row = MANUAL.lines().find_map(|line| line.strip_prefix(&format!("| `{check}` | ")));
+    // A closing link refers to another part of the manual.
+    let row = row.map(|row| {
+        row.split_once(" [").filter(|(_, link)| link.contains("](#")).map_or(row, |(text, _)| text)
+    });
     let promise = row.map(|row| row.trim_end_matches(" |").replace('`', ""));
     promise.unwrap_or_else(|| "The run meets the expectations in the scenario's [expect] table.".into())
 }
@@ -163,19 +171,34 @@ fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();
     let from = operations.iter().map(|(start, _)| *start).min().or(finding.at).unwrap_or_default();
     let to = finding.at.unwrap_or(world.now());
-    let faults =
-        story::faults(world).zip(ends(world)).filter(|((began, _), end)| *began <= to && *end >= from);
-    let mut lines: Vec<story::Line> = faults.map(|(line, _)| line).collect();
-    lines.drain(..lines.len().saturating_sub(FAULTS_SHOWN));
+    let mut lines = faults(world, from, to);
     lines.extend(operations);
     lines.sort_by_key(|(at, _)| *at);
     lines.into_iter().map(|(at, told)| (story::exact(at), told)).collect()
 }
 
-/// Returns the end times of the faults that took effect.
-fn ends(world: &World) -> impl Iterator<Item = Instant> {
-    let effective = world.effects().iter().filter(|effect| effect.effective && effect.began.is_some());
-    effective.map(|effect| effect.ended.unwrap_or(world.now()))
+/// Describes the latest faults that were active between `from` and `to`. The latest fault that destroyed data is always
+/// included, because its effect outlasts it.
+fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
+    let (mut lines, mut destructive) = (Vec::new(), None);
+    for (fault, effect) in world.faults().iter().zip(world.effects()) {
+        let Some(began) = effect.began.filter(|&began| effect.effective && began <= to) else { continue };
+        let line = (began, story::of_fault(fault, effect));
+        if let Action::Wipe { .. } | Action::Restore { .. } | Action::Replace { .. } | Action::Damage { .. } =
+            fault.action
+        {
+            destructive = destructive.max(Some(line.clone()));
+        }
+        lines.extend(effect.ended.is_none_or(|ended| ended >= from).then_some(line));
+    }
+    lines.retain(|line| Some(line) != destructive.as_ref());
+    lines.sort();
+    lines.extend(destructive);
+    let omitted = lines.drain(..lines.len().saturating_sub(FAULTS_SHOWN)).count();
+    if let Some((_, told)) = lines.iter_mut().max().filter(|_| omitted > 0) {
+        told.push_str(&format!(" ({omitted} more not shown)"));
+    }
+    lines
 }
 
 /// Returns the indices of the operations that the finding refers to. If there are fewer than two, adds the most recent
@@ -185,7 +208,9 @@ fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let named = finding.operations.iter().filter_map(|one| {
         history.iter().position(|operation| (operation.client, operation.start) == (one.client, one.start))
     });
-    let mut concerned: BTreeSet<usize> = named.take(SHOWN).collect();
+    let with_first_attempt =
+        |index: usize| [index].into_iter().chain(story::first_attempt(world, &history[index]));
+    let mut concerned: BTreeSet<usize> = named.flat_map(with_first_attempt).take(SHOWN).collect();
     if let Some(key) = finding.key.as_ref().filter(|_| concerned.len() < 2) {
         let until = finding.at.unwrap_or(Instant(u64::MAX));
         let is_other = |index: &usize| {

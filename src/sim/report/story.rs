@@ -7,7 +7,7 @@ use std::vec::Vec;
 use crate::base::time::Instant;
 use crate::sim::world::World;
 use crate::sim::world::fault::{Effect, Fault};
-use crate::sim::world::operation::{End, Kind, Operation};
+use crate::sim::world::operation::{End, Kind, Lifetime, Operation};
 
 /// The maximum number of characters shown for a value.
 const SHOWN: usize = 24;
@@ -24,12 +24,12 @@ pub fn all(world: &World) -> Vec<Line> {
 }
 
 /// Describes the faults that took effect.
-pub fn faults(world: &World) -> impl Iterator<Item = Line> {
+fn faults(world: &World) -> impl Iterator<Item = Line> {
     let faults = world.faults().iter().zip(world.effects()).filter(|(_, effect)| effect.effective);
     faults.filter_map(|(fault, effect)| Some((effect.began?, of_fault(fault, effect))))
 }
 
-fn of_fault(fault: &Fault, effect: &Effect) -> String {
+pub fn of_fault(fault: &Fault, effect: &Effect) -> String {
     let lasts = match (effect.began, effect.ended) {
         (Some(began), Some(ended)) if ended > began => format!(" for {}", ended.since(began)),
         _ => String::new(),
@@ -42,13 +42,32 @@ pub fn told(operation: &Operation) -> String {
     let Operation { client, node, .. } = operation;
     let request = request(operation);
     let comma = if request.contains(", ") { "," } else { "" };
-    format!("c{client} {request}{comma} through n{node}: {}", result(&operation.result))
+    let replaced = operation.expected.as_ref().filter(|_| operation.kind == Kind::GetSet);
+    let replaced =
+        replaced.map(|old| format!(", replaced {}", old.as_deref().map_or("nothing".into(), shown)));
+    format!(
+        "c{client} {request}{comma} through n{node}: {}{}",
+        result(&operation.result),
+        replaced.unwrap_or_default()
+    )
 }
 
 /// Describes the operation at the given index in the history. Operations are numbered from 1, like the lines of
 /// `history.jsonl`.
 pub fn numbered(world: &World, index: usize) -> String {
-    format!("op {}: {}", index + 1, told(&world.history()[index]))
+    let operation = &world.history()[index];
+    format!("op {}{}: {}", index + 1, retry(world, operation), told(operation))
+}
+
+/// Returns the index of the first attempt at a request if `operation` is a later one.
+pub fn first_attempt(world: &World, operation: &Operation) -> Option<usize> {
+    let id = operation.request?;
+    world.history().iter().position(|first| first.request == Some(id) && first.start < operation.start)
+}
+
+/// Returns a remark such as ` (retry of op 3)`, or an empty string.
+pub fn retry(world: &World, operation: &Operation) -> String {
+    first_attempt(world, operation).map(|first| format!(" (retry of op {})", first + 1)).unwrap_or_default()
 }
 
 /// Describes a client's request, such as `put k1 = 7`.
@@ -56,11 +75,22 @@ pub fn request(operation: &Operation) -> String {
     let Operation { kind, key, value, .. } = operation;
     let value = value.as_deref().map(|value| format!(" = {}", shown(value))).unwrap_or_default();
     let replaces = match &operation.context {
+        Some(context) if operation.is_strong && *kind != Kind::Get => match context.is_empty() {
+            true => ", if it has no value",
+            false => ", if it has not changed",
+        },
         Some(context) if context.is_empty() => ", with an empty context",
         Some(_) if *kind != Kind::Get => ", with the context of an earlier response",
         _ => "",
     };
-    format!("{} {}{value}{replaces}", kind.name(), key.escape_ascii())
+    let lifetime = match operation.lifetime {
+        _ if *kind == Kind::Get => String::new(),
+        Some(Lifetime { sure_until_ns: 0, .. }) => " with an expiry time".into(),
+        Some(window) => format!(" until {}", Instant(window.sure_until_ns.midpoint(window.over_from_ns))),
+        None if *kind == Kind::Expire => " never".into(),
+        None => String::new(),
+    };
+    format!("{} {}{value}{lifetime}{replaces}", kind.name(), key.escape_ascii())
 }
 
 /// Describes the result of an operation.

@@ -555,11 +555,10 @@ impl Writes {
         }
     }
 
-    /// Returns whether a write's second round may still need this node's copy of a key that has moved to other nodes.
+    /// Returns whether an open write may still need this node's copy of a key that has moved to other nodes: for its
+    /// second round, or because no other disk has the write until it becomes a hint.
     pub fn needs_surplus(&self, ctx: &Context) -> bool {
-        self.open
-            .values()
-            .any(|write| !write.replied && write.source == Source::Data && !ctx.is_replica(&write.key))
+        self.open.values().any(|write| write.source == Source::Data && !ctx.is_replica(&write.key))
     }
 
     /// Returns the oldest answered write and its deadline. Considers only the `among` oldest writes.

@@ -2,7 +2,9 @@
 //! to the client.
 
 use crate::base::id::NodeId;
-use crate::base::limits::{ACTORS_MERGED_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max};
+use crate::base::limits::{
+    ACTORS_MERGED_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max,
+};
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -282,9 +284,8 @@ fn number<V: Value>(
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
-    // Like a delete, a removal may make the key grow.
-    let only_removes = matches!(&request.command, Command::Edit { edits } if edits.iter().all(Edit::removes));
-    let held = if only_removes { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
+    // Like a delete, a removal or a new expiry time may make the key grow.
+    let held = if request.command.adds_no_data() { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
     check_bounds(&siblings, held, ctx).inspect_err(|why| {
         ctx.out.facts.extend(match why {
             Rejection::Actors { .. } => Some(Fact::ClockFull),
@@ -436,7 +437,10 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
         return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
     }
     let max = siblings_bytes_max(ctx.config.value_max as usize);
-    let allowed = if siblings.is_deleted() { SIBLINGS_MERGED_BYTES_MAX } else { max.max(held) };
+    // Records have room of their own. Otherwise, a deleted hash of counters would block its key until a sweep.
+    let records: usize = siblings.parts().iter().filter(|part| part.is_record()).map(TypedPart::weight).sum();
+    let room = (max + records.min(max)).min(SIBLINGS_BYTES_MAX);
+    let allowed = if siblings.is_deleted() { SIBLINGS_MERGED_BYTES_MAX } else { room.max(held) };
     if siblings.value_bytes() > allowed {
         return Err(Rejection::Large { max: max as u32 });
     }

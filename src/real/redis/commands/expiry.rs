@@ -12,7 +12,7 @@ use crate::node::request::{Command, Expiry};
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
 use crate::real::redis::commands::edit;
-use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
+use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, is_soon};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
 use crate::real::redis::keys::Touch;
@@ -164,7 +164,11 @@ fn getex(args: &[&[u8]]) -> Result<Action, String> {
     let (key, until) = (Bytes::new(key), getex_option(options)?);
     Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
         let is_due = |held: &Held| matches!(held.content, Content::Text(_)) && held.until != until;
-        let (held, _) = set_expiry_if(&node, &key, until, is_due).await?;
+        let (held, result) = set_expiry_if(&node, &key, until, is_due).await?;
+        if is_due(&held) && result == 0 && held.until.is_some_and(is_soon) {
+            // The value expired before the write arrived, so the client must not take it for renewed.
+            return Ok(Value::Null);
+        }
         Ok(held.text()?.map_or(Value::Null, Value::Bulk))
     })))
 }

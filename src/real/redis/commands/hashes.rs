@@ -11,6 +11,7 @@ use crate::causal::types::part::{Holds, Kind};
 use crate::causal::types::view::Leaf;
 use crate::real::redis::action::Action;
 use crate::real::redis::chance;
+use crate::real::redis::commands::strings::is_soon;
 use crate::real::redis::commands::{BOTH, change, edit, numbers, owned, wrong_number};
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::held::{WRONG_TYPE, field, text_of};
@@ -123,13 +124,20 @@ fn hincrbyfloat(args: &[&[u8]]) -> Result<Action, String> {
     let (key, name, by) = (Bytes::new(args[0]), Bytes::new(args[1]), Decimal::parse(args[2])?);
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let old = match node.read(&key).await?.field(&name)? {
+        let held = node.read(&key).await?;
+        let until = held.until;
+        let old = match held.field(&name)? {
             Some(leaf) => Decimal::parse(&text_of(&leaf).ok_or(WRONG_TYPE)?)
                 .map_err(|_| "ERR hash value is not a float".to_owned())?,
             None => Decimal::ZERO,
         };
-        let next = Bytes::from(old.plus(by)?.to_string().as_str());
-        node.edit(&key, vec![edit(Some(&name), Update::Assign(next.clone()))]).await?;
+        let assign = |value: &Bytes| node.edit(&key, vec![edit(Some(&name), Update::Assign(value.clone()))]);
+        let mut next = Bytes::from(old.plus(by)?.to_string().as_str());
+        if assign(&next).await? == 1 && until.is_some_and(is_soon) {
+            // The field is new, so the hash may have expired since the read. Its total must not carry over.
+            next = Bytes::from(Decimal::ZERO.plus(by)?.to_string().as_str());
+            assign(&next).await?;
+        }
         Ok(Value::Bulk(next))
     })))
 }

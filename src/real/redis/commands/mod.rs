@@ -9,6 +9,7 @@ use crate::base::few::Few;
 use crate::base::limits::EDITS_MAX;
 use crate::causal::types::edit::{Edit, Update};
 use crate::node::request::Command;
+use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, request};
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
@@ -47,9 +48,20 @@ fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];
     Action::Task(Task::new(Taker::Writes, touches, async move |node| {
+        let until = if edits.iter().any(Edit::adds) {
+            node.read(&key).await.ok().and_then(|held| held.until)
+        } else {
+            None
+        };
         let mut sum = 0;
         for some in edits.chunks(EDITS_MAX) {
             sum += node.edit(&key, some.to_vec()).await?;
+        }
+        // If the key has expired between two steps, it holds only the later ones, and it would never expire.
+        if until.is_some_and(|until| until <= wall()) {
+            for some in edits.chunks(EDITS_MAX) {
+                node.edit(&key, some.to_vec()).await?;
+            }
         }
         Ok(if shape == Shape::Set { Value::Simple("OK") } else { Value::Integer(sum) })
     }))

@@ -9,6 +9,7 @@ use std::vec;
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::limits::VALUE_MAX;
+use crate::base::time::WallTime;
 use crate::node::request::{Alteration, Command, Expiry, Request};
 use crate::real::redis::action::{Action, Requests, get, request};
 use crate::real::redis::commands::wrong_number;
@@ -194,7 +195,7 @@ fn modify(
             let held = node.read(&key).await?;
             let context = Some(held.context.clone());
             // If the value expires before the write arrives, `Keep` would leave the new value without an expiry time.
-            let soon = held.until.filter(|&until| expiry == Expiry::Keep && rest(until) < SOON_MILLIS);
+            let soon = held.until.filter(|&until| expiry == Expiry::Keep && is_soon(until));
             let expiry = soon.map_or(expiry, Expiry::At);
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
@@ -204,6 +205,10 @@ fn modify(
         }
         Err(BUSY.to_owned())
     }))
+}
+
+pub fn is_soon(until: WallTime) -> bool {
+    rest(until) < SOON_MILLIS
 }
 
 /// The error returned when a command gives up after [`ATTEMPTS`] attempts to update a register or a counter.

@@ -33,8 +33,11 @@ pub fn check(replicas: usize, probe: &Probe) -> Check {
             Some(named) if named.len() == replicas && key.held.len() == replicas => {
                 compare(name, key, &mut findings);
             }
-            _ => findings.add(|| {
-                let text = format!("{shown}: {} of {replicas} replicas are running", key.held.len());
+            named => findings.add(|| {
+                let (named, running) = (Names(named.map_or(&[], |nodes| nodes)), key.held.len());
+                let text = format!(
+                    "{shown}: its replicas are [{named}]; {running} are running, and N is {replicas}"
+                );
                 Finding::new("too-few-replicas", text).key(name)
             }),
         }
@@ -95,7 +98,7 @@ mod tests {
         for (check, told) in [
             (broken(|_, key| key.held[2].1 = Ok(Siblings::default())), "n3 has {}, but n1 has {n1/0:1}"),
             (broken(|_, key| key.held[1].1 = Err(Rejection::Damaged)), "n2 cannot read it"),
-            (broken(|_, key| drop(key.held.pop())), "2 of 3 replicas"),
+            (broken(|_, key| drop(key.held.pop())), "2 are running, and N is 3"),
             (broken(|_, key| assert!(key.replicas.insert(std::vec![]))), "disagree"),
             (broken(|probe, _| probe.down.push(2)), "n2 is down"),
         ] {

@@ -94,7 +94,7 @@ impl Writes<'_> {
         found: &mut dyn FnMut(Finding),
     ) {
         let name = |write: &Write| match &write.operation.value {
-            Some(value) => value.escape_ascii().to_string(),
+            Some(value) => value.escape_ascii().to_string().trim_end_matches('.').to_string(),
             None => "a delete".into(),
         };
         for &number in shown {

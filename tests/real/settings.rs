@@ -1,0 +1,99 @@
+//! Tests for settings that change across a restart, and for keys at their size limit.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::kit::{Client, Node, Scratch, Value, configure, eventually, free_ports};
+
+fn started<const N: usize>(scratch: &Scratch, settings: &str) -> [Node; N] {
+    let ports = free_ports(2 * N);
+    let nodes: [Node; N] = std::array::from_fn(|at| {
+        let mut node =
+            Node::new(scratch.0.join(format!("n{at}")), ports[at], ports[N + at], &ports[N..], settings);
+        node.start();
+        node
+    });
+    nodes.iter().for_each(|node| drop(node.connect().insist(&["SET", "ready", "1"])));
+    nodes
+}
+
+fn restart_with(node: &mut Node, old: &str, new: &str) -> Client {
+    node.terminate();
+    configure(node, old, new);
+    node.start();
+    node.connect()
+}
+
+fn status(client: &mut Client) -> serde_json::Value {
+    serde_json::from_slice(client.insist(&["KV.CLUSTER", "STATUS"]).bytes()).expect("the status is JSON")
+}
+
+#[test]
+fn keys_above_a_lowered_limit_can_still_shrink_and_expire() {
+    let (scratch, large) = (Scratch::new(), "x".repeat(400_000));
+    let [mut node] = started(&scratch, "limits.value_max = 1048576");
+    let mut client = node.connect();
+    client.insist(&["SET", "text", &large, "EX", "1000"]);
+    client.insist(&["SADD", "set", &large]);
+    client.insist(&["HSET", "hash", "field", &large[..200_000]]);
+    let mut client = restart_with(&mut node, "1048576", "1024");
+    assert_eq!(client.insist(&["PERSIST", "text"]), Value::Integer(1));
+    assert_eq!(client.call(&["SREM", "set", &large]), Value::Integer(1));
+    assert!(client.call(&["RENAME", "hash", "ready"]).is_error());
+    assert_eq!(client.call(&["GET", "ready"]), Value::from("1"));
+}
+
+#[test]
+fn a_large_hash_can_be_replaced() {
+    let scratch = Scratch::new();
+    let [node] = started(&scratch, "sync = false");
+    let mut client = node.connect();
+    for field in 0..240 {
+        client.insist(&["HINCRBY", "counters", &format!("{field:01000}"), "1"]);
+        client.insist(&["HSET", "old", &format!("a{field:0600}"), "1"]);
+        client.insist(&["HSET", "new", &format!("b{field:0600}"), "1"]);
+    }
+    for (from, to) in [("new", "old"), ("old", "counters")] {
+        assert!(!client.call(&["RENAME", from, to]).is_error(), "{to}");
+        assert_eq!(client.call(&["HLEN", to]), Value::Integer(240));
+    }
+}
+
+#[test]
+fn a_command_with_several_steps_survives_an_expiry_between_them() {
+    let scratch = Scratch::new();
+    let [node] = started(&scratch, "");
+    let (mut client, members) = (node.connect(), (0..1000).map(|it| it.to_string()).collect::<Vec<_>>());
+    let add: Vec<&str> = ["SADD", "set"].into_iter().chain(members.iter().map(String::as_str)).collect();
+    assert!(client.call(&[&["KV.WITH", "ID", "7", "1", "DO"], &add[..]].concat()).is_error());
+    for millis in ["2", "5", "10", "20", "40"] {
+        for command in [&["DEL", "set"][..], &["SADD", "set", "0"], &["PEXPIRE", "set", millis], &add] {
+            client.insist(command);
+        }
+        let size = client.call(&["SCARD", "set"]);
+        assert!(matches!(size, Value::Integer(0 | 1000)), "{size:?}");
+    }
+}
+
+#[test]
+fn a_cluster_does_not_lose_copies_by_accident() {
+    let scratch = Scratch::new();
+    let mut nodes: [Node; 2] = started(&scratch, "replication.pr = 2\n#host");
+    let refusal = nodes[0].connect().call(&["KV.CLUSTER", "REPLICAS", "1"]);
+    assert!(format!("{refusal:?}").contains("pr = 2"), "{refusal:?}");
+    nodes.iter_mut().for_each(|node| drop(restart_with(node, "#host", "host = 'same'")));
+    sleep(Duration::from_secs(2));
+    let mut client = nodes[0].connect();
+    eventually("the status names a member", || status(&mut client)["changed_members"].get(0).cloned());
+    assert_eq!(client.insist(&["GET", "ready"]), Value::from("1"));
+}
+
+#[test]
+fn a_member_keeps_its_host_while_its_process_has_another_members_data() {
+    let scratch = Scratch::new();
+    let [mut node] = started(&scratch, "members = 1");
+    assert!(status(&mut node.connect())["members"][0]["host"].is_null());
+    std::fs::create_dir(node.data().join("member-2")).expect("the directory should be created");
+    let mut client = restart_with(&mut node, "members = 1", "");
+    assert_eq!(status(&mut client)["members"][0]["host"], node.peer.to_string());
+}
