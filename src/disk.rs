@@ -39,7 +39,7 @@ pub enum FileKind {
     Temp,
     /// Space reserved in case the disk fills up. The file number is always 0.
     Reserve,
-    /// The cluster's layouts and the node's vote on the next layout. The file number is always 0.
+    /// The cluster's layouts and the node's vote on the next layout. File 1 is a mirror of file 0.
     Layout,
     /// The Merkle trees that version 17 saves at shutdown. Recovery removes the file.
     Trees,
@@ -84,6 +84,8 @@ pub struct FileName {
 impl FileName {
     /// The temporary file used to replace a small file. A crash may leave the temporary file behind.
     pub const REPLACEMENT: FileName = FileName { kind: FileKind::Temp, number: u64::MAX };
+    /// The second copy of the layout file.
+    pub const LAYOUT_MIRROR: FileName = FileName { kind: FileKind::Layout, number: 1 };
 
     pub const fn new(kind: FileKind, number: u64) -> FileName {
         FileName { kind, number }

@@ -55,10 +55,13 @@ pub struct News {
     pub standing: Standing,
 }
 
+/// The layout that a founder reports while it waits for the other founding members. No real layout has version 0.
+pub const FOUNDING: LayoutId = LayoutId { founding: 1, version: 0 };
+
 /// The layout-related status that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Standing {
-    /// The ID of the newest layout under which the node has all the data for its slots on disk.
+    /// The ID of the newest layout under which the node has all the data for its slots on disk, or [`FOUNDING`].
     pub whole: LayoutId,
     pub join: Join,
     /// Whether the node has left the cluster but still has its data. The node must not rejoin with this data, because
@@ -171,6 +174,11 @@ impl Gossip {
     pub fn of(sender: News, layout: LayoutId) -> Gossip {
         let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
         Gossip { sender, others, accusations, layout, wants_reply: false, wanted }
+    }
+
+    /// Returns whether this message is a reply to `node`. A reply begins by describing the node that asked for it.
+    pub fn answers(&self, node: NodeId) -> bool {
+        !self.wants_reply && self.others.first().is_some_and(|news| news.card.node == node)
     }
 
     /// Returns whether a correct node could have sent this message.

@@ -61,6 +61,11 @@ impl Keepers {
         self.0.values().flatten().copied()
     }
 
+    /// Returns whether `keeper` has any hints.
+    pub fn includes(&self, keeper: NodeId) -> bool {
+        self.0.values().any(|all| all.contains(&keeper))
+    }
+
     /// Returns true if no member has any hints, which is the usual case.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -51,8 +51,6 @@ pub struct ClusterLoad {
     pub least: usize,
     /// Whether a member is down or data is moving. Both cause transient load.
     pub is_disturbed: bool,
-    /// Whether any member keeps hints. Hints do not prevent growth, because overload itself produces them.
-    pub has_hints: bool,
     /// Whether an operator has recently changed the layout.
     pub is_paused: bool,
 }
@@ -61,14 +59,14 @@ impl ClusterLoad {
     /// Returns the desired cluster size for this load. In one step, a cluster can at most double in size or shrink by
     /// one member.
     pub fn wanted(self) -> usize {
-        let ClusterLoad { members, busy, fill, hot, least, is_disturbed, has_hints, is_paused } = self;
+        let ClusterLoad { members, busy, fill, hot, least, is_disturbed, is_paused } = self;
         let (divisible, fewer) = (busy.saturating_sub(hot), members.saturating_sub(1));
         let is_strained = divisible > BUSY * members || fill > FULL * members;
         if is_paused {
             members
         } else if is_strained && !is_disturbed || fill > URGENT * members {
             divisible.max(fill).div_ceil(TARGET).min(2 * members)
-        } else if busy.max(fill) < IDLE * fewer && fewer >= least && !is_disturbed && !has_hints {
+        } else if busy.max(fill) < IDLE * fewer && fewer >= least && !is_disturbed {
             fewer
         } else {
             members
@@ -148,8 +146,6 @@ mod tests {
             (load(5, 0, 40), 5),
             (load(5, 39, 39), 4),
             (load(3, 0, 0), 3),
-            (ClusterLoad { has_hints: true, ..load(5, 0, 0) }, 5),
-            (ClusterLoad { has_hints: true, ..load(5, 100, 0) }, 9),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 0) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 100, 90) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 91) }, 8),

@@ -30,6 +30,10 @@ impl Ring {
         self.0.insert(place(node));
     }
 
+    pub fn remove(&mut self, node: NodeId) {
+        self.0.remove(&place(node));
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

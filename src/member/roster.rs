@@ -1,4 +1,4 @@
-//! [`Roster`]: the other members that this node knows of. Each member is assigned a permanent index when it is first
+//! [`Roster`]: the other members that this node knows of. Each member is assigned an index when it is first
 //! discovered. A gossip message describes dozens of members, and a large cluster's member records do not all fit in the
 //! CPU cache. The records are therefore stored contiguously in index order, and finding a member's index takes a single
 //! lookup.
@@ -12,7 +12,7 @@ use crate::base::map::Map;
 use crate::base::time::Instant;
 use crate::member::gossip::{Card, News, Standing};
 
-/// A member's index in a roster. Members are numbered in the order in which they were discovered.
+/// A member's index in a roster. The indices have no gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerIndex(pub u32);
 
@@ -90,6 +90,16 @@ impl Roster {
         assert!(earlier.is_none(), "a member must be added only once");
         self.members.push(member);
         index
+    }
+
+    /// Removes a member. The last member takes over its index.
+    pub fn remove(&mut self, index: PeerIndex) -> Peer {
+        let removed = self.members.swap_remove(index.0 as usize);
+        self.indexes.remove(&removed.card.node);
+        if let Some(moved) = self.members.get(index.0 as usize) {
+            self.indexes.insert(moved.card.node, index);
+        }
+        removed
     }
 
     /// Returns all members, sorted by ID.

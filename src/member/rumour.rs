@@ -57,6 +57,12 @@ impl Rumours {
         self.counts[index] = count;
     }
 
+    /// Follows [`Roster::remove`](crate::member::roster::Roster::remove) on a roster that had `len` members.
+    pub fn remove(&mut self, member: PeerIndex, len: usize) {
+        self.counts.resize(len, NOTHING);
+        self.running -= usize::from(self.counts.swap_remove(member.0 as usize) != NOTHING);
+    }
+
     /// Returns whether there is a rumour about `member`.
     pub fn has(&self, member: PeerIndex) -> bool {
         self.counts.get(member.0 as usize).is_some_and(|&count| count != NOTHING)

@@ -104,7 +104,7 @@ impl fmt::Display for Belief {
     }
 }
 
-/// What one node believes about the cluster. The node never forgets a member and never stops contacting one, so the two
+/// What one node believes about the cluster. The node never stops contacting a member of the layouts, so the two
 /// sides of a long partition eventually reconnect.
 #[derive(Clone, Debug, Hash)]
 pub struct ClusterView {
@@ -251,6 +251,12 @@ impl ClusterView {
     /// Returns the members that are down.
     pub fn down(&self) -> impl Iterator<Item = NodeId> {
         self.down.iter().copied()
+    }
+
+    /// Returns the members that are down or suspected.
+    pub fn silent(&self) -> impl Iterator<Item = NodeId> {
+        let suspected = self.watched.iter().filter(|&&node| !self.is_down(node) && !self.usable(node));
+        self.down.iter().chain(suspected).copied()
     }
 
     /// Returns the members known to keep hints, including this node if it keeps any.
@@ -545,13 +551,12 @@ impl ClusterView {
                 targets.push(node);
             }
         }
-        let suspected = self.watched.iter().filter(|&&node| !self.is_down(node) && !self.usable(node));
-        let silent: Vec<NodeId> = self.down.iter().chain(suspected).copied().collect();
+        let silent: Vec<NodeId> = self.silent().collect();
         let (contacts, members) = (silent.len() * SILENT_CONTACTS, self.members.len());
         if !silent.is_empty() && (contacts >= members || rng.below(members as u64) < contacts as u64) {
             targets.extend(rng.pick(&silent));
         }
-        // Former members accumulate over the years, and they must not delay the healing of a partition.
+        // There may be many former members, and they must not delay the healing of a partition.
         if silent.len() > SILENT_CONTACTS {
             let listed: Vec<NodeId> = silent.iter().copied().filter(|&node| is_in_layout(node)).collect();
             if listed.len() < silent.len() / 2 {
@@ -664,6 +669,20 @@ impl ClusterView {
             changes.extend(down.into_iter().filter_map(|index| self.judge(index)));
         }
         changes
+    }
+
+    /// Removes a node from the view, as if this node had never heard of it.
+    pub fn forget(&mut self, node: NodeId) -> Vec<Change> {
+        let Some(index) = self.members.index_of(node) else { return Vec::new() };
+        self.rumours.remove(index, self.members.len());
+        self.keepers.change(node, &self.members.remove(index).keeps_for, &[]);
+        self.deck.retain(|index| (index.0 as usize) < self.members.len());
+        self.ring.remove(node);
+        self.watched.retain(|&watched| watched != node);
+        self.charges.remove(&node);
+        self.down.remove(&node);
+        // If only one other member is left, this node's own accusation now suffices.
+        (self.count() == ONE_CONVICTS).then(|| self.judge(PeerIndex(0))).flatten().into_iter().collect()
     }
 
     /// Handles a sign of life from a member. If the member was accused, the refutation spreads as a rumour.

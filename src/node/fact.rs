@@ -345,6 +345,10 @@ facts! {
     GossipFull = "gossip_full",
     /// A node could not read its stored layouts at startup and had to fetch them from other members.
     LayoutLost = "layout_lost",
+    /// One copy of the layout file was unusable at startup, so the node used the other.
+    LayoutCopyLost = "layout_copy_lost",
+    /// A node forgot a former member or a spare that had been silent for a long time.
+    NodeForgotten = "node_forgotten",
     /// A node halted because its disk had failed.
     DiskFailed = "disk_failed",
     /// A write was rejected because flushes or compactions had fallen too far behind.

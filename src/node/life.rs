@@ -84,6 +84,9 @@ pub fn on_gossip(
         None => {}
     }
     let (from, own) = (sender.node, shared.identity.generation);
+    // A stale DNS record can bring this node a mark that was meant for another.
+    let earlier = testimony.earlier.filter(|_| gossip.answers(shared.identity.node));
+    let testimony = &Testimony { earlier, ..*testimony };
     if cluster.witness.is_old_copy(testimony) && own.count < u32::MAX {
         env.out.facts.push(Fact::OldCopyNoticed);
         begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;

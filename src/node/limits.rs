@@ -83,6 +83,8 @@ chosen_limits! {
     in_flight_bytes: usize = 32 << 10, 512 to 1 << 20;
     /// Keys that may wait to be sent to a peer that lacks them. A later comparison finds the rest.
     repairs_waiting: usize = 4_096, 128 to 1 << 20;
+    /// Milliseconds for which a node remembers a silent node that is not a member.
+    former_millis: u64 = 3_600_000, 1_000 to u32::MAX;
 }
 
 /// Returns all the limits that are set independently on each node.

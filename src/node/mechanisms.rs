@@ -277,6 +277,9 @@ impl Mechanisms {
             replica.numbering.gain();
         }
         ctx.arrivals.evict(|node| before.member(node).is_none() && !ctx.view.usable(node));
+        if let Some(after) = ctx.placement {
+            repair.sweep.leavers.note(before.history(), after.history(), ctx.view);
+        }
         coordinator.relocate(replica, ctx);
         repair.rebuild.round(replica, ctx);
     }

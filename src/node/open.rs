@@ -44,6 +44,11 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     let (mut store, recovery) = open_store(&config, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
     let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
+    if let Some(notes) = &notes
+        && notes.repair(env.disk).map_err(OpenError::Disk)?
+    {
+        env.out.facts.push(Fact::LayoutCopyLost);
+    }
     let cluster = Cluster::open(notes, &config, &identity, &mut store, env);
     let completeness = Completeness::open(&identity, cluster.layout(), &mut store, env.disk);
     env.out.facts.extend((identity.generation.count > 1).then_some(Fact::Recovered));

@@ -22,8 +22,8 @@ pub struct Outbox {
     pub syncs: Vec<SyncRequest>,
     /// Jobs to run in the background; `Input::JobDone` reports each completion.
     pub jobs: Vec<(JobId, Job)>,
-    /// Peer addresses learned through gossip.
-    pub addresses: Vec<(NodeId, Address)>,
+    /// Peer addresses learned through gossip; `None` for a node that has been forgotten.
+    pub addresses: Vec<(NodeId, Option<Address>)>,
     /// Events to count and report.
     pub facts: Vec<Fact>,
     /// The reason the node cannot continue, if any. If this field is set, the driver must stop the node. The node

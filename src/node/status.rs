@@ -284,7 +284,10 @@ impl Look<'_> {
     pub fn sweep_waits_for(self) -> Vec<NodeId> {
         let placement = self.placement().filter(|_| self.config().sweep_every > Duration::ZERO);
         let (view, is_usable) = (self.cluster.view(), |node| self.is_usable(node));
-        placement.map(|placement| tombstones::laggards(placement, view, is_usable)).unwrap_or_default()
+        let leavers = &self.at.repair.sweep.leavers;
+        placement
+            .map(|placement| tombstones::laggards(placement, leavers, view, is_usable))
+            .unwrap_or_default()
     }
 
     /// Returns whether this node expects `node` to respond.

@@ -238,7 +238,7 @@ impl Engine {
 
     /// Returns the size of the tables and the active log, in bytes.
     pub fn size(&self) -> u64 {
-        self.levels.tables().map(|table| table.size()).sum::<u64>() + self.wal.len()
+        self.levels.iter().map(|(level, _)| self.levels.bytes(level)).sum::<u64>() + self.wal.len()
     }
 
     pub fn statistics(&self) -> Statistics {

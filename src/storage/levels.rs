@@ -14,6 +14,7 @@ use crate::storage::table::TableMeta;
 pub const LEVELS: usize = 7;
 /// The last level. A delete in this level has no older values to shadow.
 pub const LAST_LEVEL: u8 = LEVELS as u8 - 1;
+const ADDED_TWICE: &str = "a table is added twice";
 
 /// An atomic change to the set of live tables and logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
@@ -38,6 +39,8 @@ pub struct ManifestEdit {
 pub struct Levels {
     /// The table list of each level, shared with scans and engine clones.
     levels: [Arc<[Arc<TableMeta>]>; LEVELS],
+    /// The size of each level. A large store has too many tables to add them up on demand.
+    bytes: [u64; LEVELS],
 }
 
 impl Levels {
@@ -87,7 +90,7 @@ impl Levels {
 
     /// Returns the size of a level, in bytes.
     pub fn bytes(&self, level: u8) -> u64 {
-        self.level(level).iter().fold(0, |sum, table| sum.saturating_add(table.size()))
+        self.bytes.get(usize::from(level)).copied().unwrap_or(0)
     }
 
     /// Returns the position of the newest write that any table may contain.
@@ -98,43 +101,83 @@ impl Levels {
     /// Returns the levels that result from applying `edit`, or the reason why `edit` is invalid. Edits made by the
     /// engine are always valid; edits read from disk may not be.
     pub fn apply(&self, edit: &ManifestEdit) -> Result<Levels, &'static str> {
-        let mut next = self.levels.each_ref().map(|tables| tables.to_vec());
-        for number in &edit.removed {
-            let before = next.iter().flatten().count();
-            for level in &mut next {
-                level.retain(|table| table.number != *number);
-            }
-            if next.iter().flatten().count() + 1 != before {
-                return Err("an edit removes a table that does not exist");
-            }
-        }
-        let mut numbers: BTreeSet<u64> = next.iter().flatten().map(|table| table.number).collect();
+        let removed: BTreeSet<u64> = edit.removed.iter().copied().collect();
+        let (mut added, mut numbers) = ([const { Vec::new() }; LEVELS], BTreeSet::new());
         for (level, table) in &edit.added {
+            check(table)?;
+            added
+                .get_mut(usize::from(*level))
+                .ok_or("a table has an invalid level")?
+                .push(Arc::new(table.clone()));
             if !numbers.insert(table.number) {
-                return Err("a table is added twice");
-            }
-            if table.first > table.last {
-                return Err("a table's first key is greater than its last key");
-            }
-            if table.deletes > table.entries {
-                return Err("a table has more deletes than entries");
-            }
-            if table.size() > TABLE_MAX {
-                return Err("a table is impossibly large");
-            }
-            let level = next.get_mut(usize::from(*level)).ok_or("a table has an invalid level")?;
-            level.push(Arc::new(table.clone()));
-        }
-        let [newest_first, by_key @ ..] = &mut next;
-        newest_first.sort_by_key(|table| core::cmp::Reverse((table.newest, table.number)));
-        for level in by_key {
-            level.sort_by(|a, b| a.first.cmp(&b.first));
-            if level.windows(2).any(|pair| pair[0].last >= pair[1].first) {
-                return Err("tables in the same level overlap");
+                return Err(ADDED_TWICE);
             }
         }
-        Ok(Levels { levels: next.map(Arc::from) })
+        let (mut next, mut found) = (self.clone(), 0);
+        for ((level, tables), added) in self.iter().zip(added) {
+            let (mut kept, mut bytes) = (Vec::with_capacity(tables.len()), 0u64);
+            for table in tables.iter().filter(|table| !removed.contains(&table.number)) {
+                if numbers.contains(&table.number) {
+                    return Err(ADDED_TWICE);
+                }
+                kept.push(table);
+                bytes = bytes.saturating_add(table.size());
+            }
+            found += tables.len() - kept.len();
+            if kept.len() < tables.len() || !added.is_empty() {
+                next.bytes[usize::from(level)] =
+                    added.iter().fold(bytes, |sum, table| sum.saturating_add(table.size()));
+                let tables =
+                    if level == 0 { merge_by_age(&kept, added) } else { merge_by_key(&kept, added)? };
+                next.levels[usize::from(level)] = tables.into();
+            }
+        }
+        if found == edit.removed.len() {
+            Ok(next)
+        } else {
+            Err("an edit removes a table that does not exist")
+        }
     }
+}
+
+fn check(table: &TableMeta) -> Result<(), &'static str> {
+    if table.first > table.last {
+        Err("a table's first key is greater than its last key")
+    } else if table.deletes > table.entries {
+        Err("a table has more deletes than entries")
+    } else if table.size() > TABLE_MAX {
+        Err("a table is impossibly large")
+    } else {
+        Ok(())
+    }
+}
+
+fn merge_by_age(kept: &[&Arc<TableMeta>], mut newest_first: Vec<Arc<TableMeta>>) -> Vec<Arc<TableMeta>> {
+    newest_first.extend(kept.iter().copied().cloned());
+    newest_first.sort_by_key(|table| core::cmp::Reverse((table.newest, table.number)));
+    newest_first
+}
+
+/// Inserts tables into a sorted level. The node waits for this, so it compares only the keys near the new tables.
+fn merge_by_key(
+    mut kept: &[&Arc<TableMeta>],
+    mut added: Vec<Arc<TableMeta>>,
+) -> Result<Vec<Arc<TableMeta>>, &'static str> {
+    added.sort_by(|a, b| a.first.cmp(&b.first));
+    let mut merged = Vec::with_capacity(kept.len() + added.len());
+    for table in added {
+        let (before, after) = kept.split_at(kept.partition_point(|other| other.first < table.first));
+        merged.extend(before.iter().copied().cloned());
+        if merged.last().is_some_and(|before| before.last >= table.first)
+            || after.first().is_some_and(|after| table.last >= after.first)
+        {
+            return Err("tables in the same level overlap");
+        }
+        merged.push(table);
+        kept = after;
+    }
+    merged.extend(kept.iter().copied().cloned());
+    Ok(merged)
 }
 
 #[cfg(test)]
@@ -201,6 +244,7 @@ pub mod tests {
         assert!(levels.apply(&add(0, TableMeta { footer, ..table(3, "a", "b") })).is_err());
         assert!(levels.apply(&add(1, table(3, "g", "h"))).is_ok());
         let swap = ManifestEdit { removed: alloc::vec![2], ..add(1, table(3, "a", "z")) };
-        assert!(levels.apply(&swap).is_ok());
+        assert_eq!(levels.apply(&swap).map(|next| next.bytes), Ok([1050, 1050, 0, 0, 0, 0, 0]));
+        assert!(levels.apply(&add(1, table(3, "a", "c"))).is_err());
     }
 }

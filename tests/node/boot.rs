@@ -35,16 +35,31 @@ fn a_restarted_node_keeps_its_layout_data_and_actor() {
     assert_eq!((before.series(), after.series()), (1, 2));
 }
 
+const LAYOUT_FILES: [FileName; 2] = [FileName::new(FileKind::Layout, 0), FileName::LAYOUT_MIRROR];
+
+#[test]
+fn each_copy_of_the_layout_file_restores_the_other() {
+    let mut table = Table::new(3);
+    for (round, file) in LAYOUT_FILES.repeat(3).into_iter().enumerate() {
+        let config = table.crash(1);
+        let disk = table.disks.get_mut(&1).expect("n1 has a disk");
+        match round {
+            2 | 3 => disk.remove(file).expect("the copy exists"),
+            _ => assert!(disk.flip_bit(file, 99)),
+        }
+        table.boot(config).expect("it restarts");
+        assert_eq!(table.nodes[&1].look().status().layout, 1, "round {round}");
+    }
+    // A missing mirror is normal after an upgrade.
+    assert_eq!((table.count(Fact::LayoutCopyLost), table.count(Fact::LayoutLost)), (5, 0));
+}
+
 /// If the founder treated a read error as the loss of its layouts, it could found a second cluster.
 #[test]
 fn a_node_does_not_start_while_its_layout_file_is_unreadable() {
     let mut table = Table::new(3);
     let config = table.crash(1);
-    table.disks.get_mut(&1).expect("n1 has a disk").fail_reads(
-        FileName::new(FileKind::Layout, 0),
-        0,
-        Some(1),
-    );
+    table.disks.get_mut(&1).expect("n1 has a disk").fail_reads(LAYOUT_FILES[0], 0, Some(1));
     assert!(matches!(table.boot(config.clone()), Err(OpenError::Disk(_))));
     table.boot(config).expect("the error was transient");
     assert_eq!(table.nodes[&1].look().status().layout, 1);

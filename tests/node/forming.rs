@@ -2,6 +2,7 @@
 
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
+use kvsim::node::fact::Fact;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::Level;
@@ -60,4 +61,18 @@ fn five_nodes_with_two_seeds_that_start_four_seconds_apart_all_get_copies() {
         let own: Vec<&String> = keys.iter().filter(|key| table.replicas(key).0.contains(&node)).collect();
         assert!(!own.is_empty() && own.iter().all(|key| !table.peek(node, key).is_empty()), "n{node}");
     }
+}
+
+#[test]
+fn no_node_is_elected_while_the_first_seed_waits_for_its_founders() {
+    let mut table = Table::forming(0);
+    for (node, founders) in [(1, 1), (2, 3), (3, 1)] {
+        assert_eq!(table.count(Fact::ClusterFounded), 0);
+        table.disks.insert(node, SimDisk::new());
+        table
+            .boot(Config { seeds: vec![config(2, 1).address], founders, ..config(node, 1) })
+            .expect("it starts");
+        table.advance(Duration::from_secs(10));
+    }
+    assert_eq!((table.count(Fact::ClusterFounded), table.members(1)), (1, Some(vec![1, 2, 3])));
 }

@@ -9,6 +9,7 @@ use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::wire::{OLDEST, VERSION};
 use kvsim::ring::token::slot_of;
+use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::{Table, get};
 
@@ -142,4 +143,72 @@ fn a_spare_that_restarts_at_the_address_of_a_member_does_not_evict_that_member()
     table.advance(Duration::from_secs(30));
     assert!(table.nodes[&1].look().knows(NodeId(4)));
     assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+}
+
+#[test]
+fn a_silent_node_is_forgotten_only_after_it_has_left_and_can_introduce_itself_again() {
+    let (mut table, wait) =
+        (Table::with(3, |config| config.limits.former_millis = 20_000), Duration::from_secs(30));
+    let knows = |table: &Table| [1, 3].map(|node| table.nodes[&node].look().knows(NodeId(2)));
+    let former = table.crash(2);
+    table.advance(wait);
+    table.step(
+        1,
+        Input::Order(Orders { nodes: [(NodeId(2), Order::ForceLeave)].into(), ..Orders::default() }),
+    );
+    table.advance(Duration::from_secs(15));
+    assert_eq!(knows(&table), [true; 2]);
+    table.advance(wait);
+    assert_eq!((knows(&table), table.count(Fact::NodeForgotten)), ([false; 2], 2));
+
+    // One observer is enough again.
+    let peer = table.crash(3);
+    table.advance(wait);
+    assert_eq!(table.nodes[&1].look().down().collect::<Vec<_>>(), [NodeId(3)]);
+
+    for config in [peer, former] {
+        table.boot(config).expect("it restarts");
+    }
+    table.advance(wait);
+    assert_eq!((knows(&table), table.members(2)), ([true; 2], Some(vec![1, 3])));
+}
+
+#[test]
+fn a_node_that_is_cut_off_from_most_members_forgets_nobody() {
+    let mut table = Table::with(4, |config| config.limits.former_millis = 10_000);
+    table.step(1, Input::Order(Orders { nodes: [(NodeId(4), Order::Leave)].into(), ..Orders::default() }));
+    table.advance(Duration::from_secs(15));
+    table.partition(&[3]);
+    table.crash(4);
+    table.advance(Duration::from_secs(30));
+    assert_eq!([1, 3].map(|node| table.nodes[&node].look().knows(NodeId(4))), [false, true]);
+}
+
+#[test]
+fn a_manual_node_at_the_address_of_a_leaver_does_not_write_off_its_data() {
+    let mut table = Table::new(5);
+    table.crash(4);
+    table.step(1, Input::Order(Orders { nodes: [(NodeId(5), Order::Leave)].into(), ..Orders::default() }));
+    table.advance(Duration::from_secs(5));
+    let mut newcomer = table.crash(5);
+    (newcomer.node, newcomer.join) = (Some(NodeId(6)), Join::Manual);
+    table.disks.insert(5, SimDisk::new());
+    table.boot(newcomer).expect("it starts");
+    table.advance(Duration::from_secs(30));
+    let placement = table.nodes[&1].look().placement().expect("the cluster has formed");
+    assert_eq!(placement.history().versions(), (2, 1));
+}
+
+#[test]
+fn hints_postpone_a_shrink_until_they_are_delivered() {
+    let mut table = Table::with(6, |config| config.shrink_after = SHRINK_AFTER);
+    let key = (0..).map(|number| format!("k{number}")).find(|key| table.replicas(key).0[..2] == [6, 1]);
+    table.slow_disks.insert(1);
+    table.put(6, &key.expect("a key of nodes 6 and 1"), "value");
+    table.advance(SHRINK_AFTER.saturating_mul(2));
+    assert_eq!(table.nodes[&2].look().status().nodes_wanted, 6);
+    table.slow_disks.clear();
+    table.end_syncs(1);
+    table.advance(SHRINK_AFTER);
+    assert_eq!(table.nodes[&2].look().status().nodes_wanted, 5);
 }

@@ -323,7 +323,12 @@ impl Table {
         let Some(sender) = self.nodes.get(&id).map(Node::sender) else { return };
         let sender =
             if self.old_builds.contains(&id) { Sender { version: OLDEST, ..sender } } else { sender };
-        self.addresses.extend(out.addresses.iter().map(|(node, address)| ((id, *node), number(address))));
+        for (node, address) in &out.addresses {
+            match address {
+                Some(address) => self.addresses.insert((id, *node), number(address)),
+                None => self.addresses.remove(&(id, *node)),
+            };
+        }
         for send in out.sends {
             let to = match send.to {
                 Target::Node(node) => self.addresses.get(&(id, node)).copied().unwrap_or(node.0),

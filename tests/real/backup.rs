@@ -258,12 +258,17 @@ fn a_node_can_be_restored_only_from_its_own_backup() {
     fs::write(&log, &whole).expect("the file is writable");
     let layout = backup.join("layout-0000000000");
     let whole = fs::read(&layout).expect("a file");
-    fs::write(&layout, &whole[1..]).expect("the file is writable");
+    let write_layouts = |bytes: &[u8]| {
+        for copy in [&layout, &backup.join("layout-0000000001")] {
+            fs::write(copy, bytes).expect("the file is writable");
+        }
+    };
+    write_layouts(&whole[1..]);
     fs::remove_dir_all(one.data()).expect("it exists");
     let error = String::from_utf8_lossy(&restore(&one, &backup).stderr).into_owned();
     assert!(error.contains("layout-0000000000 is damaged") && error.contains("another backup"), "{error}");
 
-    fs::write(&layout, &whole).expect("the file is writable");
+    write_layouts(&whole);
     fs::remove_dir_all(one.data()).expect("it exists");
     assert!(restore(&one, &backup).status.success());
     one.start();

@@ -108,7 +108,7 @@ fn a_backup_is_called_verified_only_if_it_matches_its_inventory() {
     let check = |why: &str| [restore_afresh(), verify(&backup)].iter().for_each(|it| assert_fails(it, why));
     let files = contents(&backup);
     let find = |name| files.iter().rfind(|(path, _)| text(path).contains(name)).expect("the file exists");
-    let (log, layout, inventory) = (find("/wal-"), find("/layout-"), find("/inventory.json"));
+    let (log, layout, inventory) = (find("/wal-"), find("/layout-0000000000"), find("/inventory.json"));
     let mut flipped = log.1.clone();
     *flipped.last_mut().expect("the log is not empty") ^= 1;
     for ((path, whole), damaged, why) in [

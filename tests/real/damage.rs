@@ -59,7 +59,7 @@ fn verify_reports_a_missing_or_damaged_identity_or_layout_for_each_member() {
     let second = data.join("member-2");
     assert_eq!(verify(&data)["sound"], true);
     for folder in [&data, &second] {
-        for (kind, advice) in [("identity", "`kvnode restore`"), ("layout", "fetches the layouts")] {
+        for (kind, advice) in [("identity", "`kvnode restore`"), ("layout", "from the other copy")] {
             let path = file(folder, kind);
             let whole = fs::read(&path).expect("a file");
             let check = |what: &str| {
@@ -122,6 +122,7 @@ fn a_node_that_is_alone_is_never_advised_to_start_with_an_empty_directory() {
     }
 
     flip(&file(&node.data(), "layout"));
+    flip(&file(&node.data(), "layout-0000000001"));
     assert!(verify(&node.data())["advice"].to_string().contains("keeps its data"));
     node.start();
     assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("value"));

@@ -430,3 +430,12 @@ fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
         assert_eq!(page.contains("hasty &lt;&amp;&gt;"), verdict == "liveness");
     }
 }
+
+#[test]
+fn shipped_scenarios_are_found_from_any_directory() {
+    let folder = Folder::new("elsewhere");
+    for arguments in [&["run", "two-nodes", "--seed", "42"][..], &["list"]] {
+        let output = command(arguments.iter().copied()).current_dir(&folder.0).output().expect("it starts");
+        assert!(output.status.success(), "{output:?}");
+    }
+}

@@ -103,6 +103,7 @@ fn link_faults_take_effect_and_are_tolerated() {
         r#"reordering = { at = "6s", for = "1s", share = "50%", by = "100ms" }"#,
         r#"bandwidth = { at = "7s", for = "1s", from = ["n1"], bytes_per_second = 20000 }"#,
         r#"clog = { at = "8s", for = "1s", from = ["n1"], to = ["n2", "n3"] }"#,
+        r#"misrouting = { at = "1s", for = "1s", share = "20%" }"#,
     ]);
     let nodes = ended.checks.iter().find(|check| check.name == "nodes").expect("it was checked");
     assert!(nodes.ok, "no node may accept a corrupted frame: {nodes:?}");

@@ -23,6 +23,9 @@ const SWARM: &str = include_str!("../../../scenarios/swarm.toml");
 const FOLDERS: [&str; 4] =
     ["scenarios", "scenarios/large", "sim-results/regressions", "sim-results/regressions/large"];
 
+/// Where those directories are sought: in the current directory, and then in the sources of this build.
+const ROOTS: [&str; 2] = ["", env!("CARGO_MANIFEST_DIR")];
+
 /// The contents of a scenario file.
 #[derive(Clone)]
 pub(super) struct Loaded {
@@ -55,14 +58,20 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
 fn named(name: &Path) -> Option<PathBuf> {
     let is_bare = name.extension().is_none() && name.components().count() == 1;
     let is_name = is_bare && !name.exists() && !is_swarm(name);
-    let files = FOLDERS.map(|folder| Path::new(folder).join(name).with_extension("toml"));
-    files.into_iter().find(|file| is_name && file.exists())
+    let folders = ROOTS.iter().flat_map(|root| FOLDERS.map(|folder| Path::new(root).join(folder)));
+    folders.map(|folder| folder.join(name).with_extension("toml")).find(|file| is_name && file.exists())
+}
+
+/// Returns the nearest directory of scenarios.
+pub(super) fn default_folder() -> PathBuf {
+    let folders = ROOTS.map(|root| Path::new(root).join(FOLDERS[0]));
+    folders.into_iter().find(|folder| folder.exists()).unwrap_or_else(|| FOLDERS[0].into())
 }
 
 /// Returns a scenario name that closely matches the mistyped name `path`, if there is one.
 fn similar(path: &Path) -> Option<String> {
     let typed = path.file_stem()?.to_string_lossy().to_string();
-    let files = fs::read_dir(FOLDERS[0]).ok()?.filter_map(|file| Some(file.ok()?.path()));
+    let files = fs::read_dir(default_folder()).ok()?.filter_map(|file| Some(file.ok()?.path()));
     let names = files.filter_map(|file| Some(file.file_stem()?.to_string_lossy().to_string()));
     let rated = names.map(|name| (strsim::damerau_levenshtein(&name, &typed), name));
     rated.min().filter(|(edits, _)| *edits <= 1 + typed.len() / 4).map(|(_, name)| name)

@@ -67,7 +67,7 @@ struct Listed {
 pub(super) fn list(typed: &List) -> Result<u8, String> {
     let mut paths = Vec::new();
     match typed.paths.as_slice() {
-        [] => collect(Path::new(FOLDER), &mut paths)?,
+        [] => collect(&load::default_folder(), &mut paths)?,
         typed => typed.iter().try_for_each(|path| collect(path, &mut paths))?,
     }
     let listed: Vec<Listed> =

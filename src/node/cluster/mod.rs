@@ -30,7 +30,8 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
 use crate::disk::{Disk, DiskError};
-use crate::member::gossip::{Card, Gossip, Join, Standing};
+use crate::member::departed::Departed;
+use crate::member::gossip::{Card, FOUNDING, Gossip, Join, Standing};
 use crate::member::links::Links;
 use crate::member::meter::LoadMeter;
 use crate::member::view::{Audience, Change, ClusterView};
@@ -80,6 +81,7 @@ pub struct Cluster {
     view: ClusterView,
     pub(in crate::node) witness: Witness,
     pub(in crate::node) links: Links,
+    departed: Departed,
     /// The configured seeds, excluding this node's own address.
     seeds: Vec<Seed>,
     /// The replicas of every slot; `None` while the cluster is forming.
@@ -98,7 +100,7 @@ pub struct Cluster {
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
     met: BTreeMap<NodeId, Card>,
-    /// The number of gossip rounds that this node has spent without a layout.
+    /// The number of consecutive gossip rounds in which this node has been the one to found the cluster.
     forming: u32,
     /// The earliest time at which this node may found a cluster.
     founds_from: Instant,
@@ -165,6 +167,7 @@ impl Cluster {
             scaling: Scaling::default(),
             met: BTreeMap::new(),
             links: Links::default(),
+            departed: Departed::default(),
             forming: 0,
             founds_from: Instant::ZERO,
         };
@@ -215,10 +218,32 @@ impl Cluster {
 
     /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
     /// `hints_for`, the nodes for which this node keeps hints.
-    pub fn beat(&mut self, hints_for: Vec<NodeId>, env: &mut Env) {
+    pub fn beat(&mut self, hints_for: Vec<NodeId>, config: &Config, env: &mut Env) {
+        self.forget_former(Duration::from_millis(config.limits.former_millis), env);
         self.view.keep_for(hints_for);
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
+    }
+
+    /// Forgets the nodes that have been silent and outside the layouts for `patience`.
+    fn forget_former(&mut self, patience: Duration, env: &mut Env) {
+        let Some(history) = &self.notes.history else { return };
+        let layouts = || history.layouts().iter().chain(self.notes.vote.accepted());
+        let absent = self.view.silent().filter(|&node| layouts().all(|layout| layout.member(node).is_none()));
+        // A node that is cut off from most members may have an old layout, and would forget the newer members.
+        let members = history.newest();
+        let is_in_touch = 2 * self.view.silent().filter(|&node| members.member(node).is_some()).count()
+            < members.members().len();
+        for node in
+            self.departed.round(absent.filter(|_| is_in_touch), self.view.keepers(), patience, env.now.mono)
+        {
+            let changes = self.view.forget(node);
+            self.note_changes(&changes, env.out);
+            self.links.clear(node);
+            self.seeds.iter_mut().for_each(|seed| seed.forget(node));
+            env.out.addresses.push((node, None));
+            env.out.facts.push(Fact::NodeForgotten);
+        }
     }
 
     /// Returns whether this node has been removed from the cluster.
@@ -282,10 +307,7 @@ impl Cluster {
         let from = sender.node;
         let changes = self.view.merge(from, gossip, env.now.mono);
         self.note_version(sender);
-        // A reply begins by describing the node that asked for it.
-        if !gossip.wants_reply
-            && gossip.others.first().is_some_and(|news| news.card.node == self.view.own_news().card.node)
-        {
+        if gossip.answers(self.view.own_news().card.node) {
             self.links.clear(from);
         }
         self.note_changes(&changes, env.out);
@@ -393,7 +415,7 @@ impl Cluster {
                 Change::Joined(card) => {
                     self.met.insert(card.node, card.clone());
                     self.seeds.iter_mut().for_each(|seed| seed.hear_of(card));
-                    out.addresses.push((card.node, card.address.clone()));
+                    out.addresses.push((card.node, Some(card.address.clone())));
                 }
                 // Every node reports progress after a layout change. As rumours, all these reports would crowd out the
                 // few that matter.
@@ -430,9 +452,9 @@ impl Cluster {
         if self.layout_heard.version > 0 || self.placement.is_some() || env.now.mono < self.founds_from {
             return None;
         }
-        self.forming += 1;
         let is_founder = config.seeds.first() == Some(&config.address) || self.ignored.version > 0;
-        if !is_founder && !self.is_elected(identity.node) {
+        self.forming = if is_founder || self.is_elected(identity.node) { self.forming + 1 } else { 0 };
+        if !is_founder && self.forming < PATIENCE {
             return None;
         }
         let up = self.view.members().into_iter().filter(|(card, up)| {
@@ -445,6 +467,9 @@ impl Cluster {
         let members: Vec<Member> = members.collect();
         let mut layout = Layout::new(1, config.n, members).ok()?;
         if layout.hosts() < usize::from(config.founders) {
+            if is_founder && self.forming > PATIENCE / 2 {
+                self.view.publish(Standing { whole: FOUNDING, ..self.view.own_standing() });
+            }
             return None;
         }
         layout.founding = Founding { at: env.now.wall, id: (rng.next() >> 32) as u32 };
@@ -459,7 +484,7 @@ impl Cluster {
     /// has gone silent may have founded a cluster in the meantime.
     fn is_elected(&self, me: NodeId) -> bool {
         let mut up = self.view.members().into_iter().filter(|(_, up)| *up).map(|(card, _)| card.node);
-        self.forming >= PATIENCE
+        up.clone().all(|node| self.view.standing(node).whole != FOUNDING)
             && self.seeds.iter().all(|seed| seed.member().is_some_and(|node| self.view.usable(node)))
             && up.next() == Some(me)
     }

@@ -1,11 +1,13 @@
 //! [`Notes`]: the layout state that a node must persist across restarts. The notes have their own file, because every
 //! change to them must be durable before it takes effect. A node that forgot a layout would accept writes under an
 //! older one, and a node that forgot a vote could vote for two different layouts.
+//!
+//! No peer can tell a node exactly what its notes said, so the node keeps two copies.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::DECODE_LIMIT;
-use crate::disk::{Disk, DiskError, FileKind, FileName};
+use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::node::replica::surplus::Surplus;
 use crate::node::whole_file::{FileError, WholeFile};
 use crate::quorum::ballot::Vote;
@@ -18,6 +20,8 @@ const FILE: WholeFile = WholeFile {
     context: 0x6c61_796f_7574_7321,
     bytes_max: DECODE_LIMIT as u64,
 };
+const MIRROR: WholeFile = WholeFile { name: FileName::LAYOUT_MIRROR, ..FILE };
+const MISSING: FileError = FileError::Disk(DiskError::NotFound);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Notes {
@@ -35,27 +39,73 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// Loads the notes. Returns `None` if they are corrupt, in which case the node has to request the layouts from
+    /// Loads the notes. Returns `None` if both copies are corrupt, in which case the node requests the layouts from
     /// other members. A read error may be transient, so it does not count as corruption: a first seed that discarded
     /// its layouts could found a second cluster.
     pub fn open(disk: &mut dyn Disk) -> Result<Option<Notes>, DiskError> {
         match Notes::read(disk) {
             Ok(notes) => Ok(Some(notes)),
-            Err(FileError::Disk(DiskError::NotFound)) => Ok(Some(Notes::default())),
+            Err(MISSING) => Ok(Some(Notes::default())),
             Err(FileError::Disk(error)) => Err(error),
             Err(FileError::Damaged | FileError::Format) => Ok(None),
         }
     }
 
-    /// Reads and validates the file.
+    /// Reads the notes, from the mirror if the file is corrupt or missing. An older build does not update the mirror,
+    /// so a read error, which may pass, is no reason to use it.
     pub fn read(disk: &mut dyn Disk) -> Result<Notes, FileError> {
-        let notes: Notes = FILE.read(disk)?;
+        match Notes::read_copy(&FILE, disk) {
+            Err(lost @ (FileError::Damaged | MISSING)) => {
+                Notes::read_copy(&MIRROR, disk).map_err(|error| if error == MISSING { lost } else { error })
+            }
+            read => read,
+        }
+    }
+
+    fn read_copy(file: &WholeFile, disk: &mut dyn Disk) -> Result<Notes, FileError> {
+        let notes: Notes = file.read(disk)?;
         notes.history.as_ref().is_none_or(History::is_valid).then_some(notes).ok_or(FileError::Damaged)
+    }
+
+    /// Returns the first copy that cannot be used, and the reason. Older builds write no mirror, so it may be missing.
+    pub fn flaw(disk: &mut dyn Disk) -> Option<(FileName, FileError)> {
+        let flaw =
+            [FILE, MIRROR].iter().find_map(|file| Some((file.name, Notes::read_copy(file, disk).err()?)));
+        flaw.filter(|&flaw| flaw != (MIRROR.name, MISSING))
     }
 
     /// Writes the notes to disk. A hung disk counts as full, so that the caller retries later instead of blocking.
     pub fn save(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        if disk.responds() { FILE.replace(self, disk) } else { Err(DiskError::Full) }
+        if !disk.responds() {
+            return Err(DiskError::Full);
+        }
+        // The mirror goes first, so that falling back to it never revives notes that the node has moved on from.
+        MIRROR.replace(self, disk)?;
+        let saved = FILE.replace(self, disk);
+        if saved == Err(DiskError::Full) && Notes::read_copy(&FILE, disk).is_ok() {
+            // The node carries on under its old notes, so the new ones must not take effect later.
+            remove_mirror(disk)?;
+        }
+        saved
+    }
+
+    /// Rewrites each copy that differs from these newly loaded notes. Returns whether a copy was unusable.
+    pub fn repair(&self, disk: &mut dyn Disk) -> Result<bool, DiskError> {
+        if self.history.is_none() {
+            return Ok(false);
+        }
+        let is_flawed = Notes::flaw(disk).is_some();
+        for file in [FILE, MIRROR] {
+            let copy = Notes::read_copy(&file, disk);
+            if copy.as_ref() != Ok(self) {
+                match file.replace(self, disk) {
+                    Err(DiskError::Full) if file.name == MIRROR.name && copy.is_ok() => remove_mirror(disk)?,
+                    Ok(()) | Err(DiskError::Full) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(is_flawed)
     }
 
     /// Returns the notes that node `me` must persist when it adopts `history`.
@@ -82,6 +132,11 @@ impl Notes {
             history: Some(history),
         }
     }
+}
+
+fn remove_mirror(disk: &mut dyn Disk) -> Result<(), DiskError> {
+    disk.remove(MIRROR.name)?;
+    disk.sync(SyncTarget::Directory)
 }
 
 /// Returns the newest layout on disk, if any.

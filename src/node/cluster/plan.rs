@@ -214,7 +214,7 @@ pub fn next(
         }
     }
     members.sort_by_key(|member| member.node);
-    let admits = |new: &Card| orders.contains_key(&new.node) || is_automatic && !may_have_moved(new, view);
+    let admits = |new: &Card| orders.contains_key(&new.node) || is_automatic && may_succeed(new, view);
     lost.extend(succeeded(&members, placement, &known, |new| is_ready(new.node) && admits(new)));
     if members == current.members() && n == current.n && lost.is_empty() {
         return None;
@@ -244,6 +244,12 @@ fn successor(
 fn fits(card: &Card, members: &[Member]) -> bool {
     let taken: u64 = members.iter().map(|member| u64::from(member.capacity)).sum();
     taken + u64::from(card.capacity) <= CAPACITY_SUM_MAX
+}
+
+/// Returns whether a node at a leaver's address proves, without an operator's order, that the leaver's disk is lost.
+fn may_succeed(card: &Card, view: &ClusterView) -> bool {
+    let standing = view.standing(card.node);
+    standing.join != Join::Manual && !standing.has_old_data && !may_have_moved(card, view)
 }
 
 /// Returns whether a node is a spare that has run before. If it has a member's address, that does not prove that the
@@ -360,7 +366,7 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
         match member.birth == card.birth {
             true => standing.transfer.is_some() && placement.slots_to_fetch(card.node) == 0,
             // The node has lost its disk, whether or not it also gains slots.
-            false => standing.transfer.is_some() || standing.whole == LayoutId::default(),
+            false => standing.transfer.is_some() || standing.whole.version == 0,
         }
     };
     let repairing =

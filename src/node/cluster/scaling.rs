@@ -78,11 +78,12 @@ impl Scaling {
         }
         let load = self.load(me, placement, view);
         env.out.facts.extend(self.reverses(load.members).then_some(Fact::ResizeReversed));
-        // A single lost frame causes a hint, so hints postpone a shrink without restarting its wait.
-        let lasting = ClusterLoad { has_hints: false, ..load };
-        let sizes = (load.members, wanted_with(lasting, &self.weigh_zones(lasting, placement, view)));
+        let sizes = (load.members, wanted_with(load, &self.weigh_zones(load, placement, view)));
         let wanted = self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono);
-        self.wanted = (placement.id(), if load.has_hints { wanted.max(load.members) } else { wanted });
+        // A single lost frame causes a hint, so hints postpone a shrink without restarting its wait. They do not
+        // prevent growth, because overload itself produces them.
+        let least = if has_hints(placement, view) { load.members } else { 0 };
+        self.wanted = (placement.id(), wanted.max(least));
     }
 
     /// Updates `zones`, and returns the load on each of them.
@@ -194,8 +195,6 @@ impl Scaling {
         let state = ClusterLoad {
             least: zones_of(placement).len().max(layout.n.into()),
             is_disturbed: placement.history().is_changing() || layout.nodes().any(is_troubled),
-            // A former member that is down never reports that its hints are gone.
-            has_hints: view.keepers().all().any(|node| !view.is_down(node) || layout.member(node).is_some()),
             is_paused: self.pause_left > Duration::ZERO,
             ..ClusterLoad::default()
         };
@@ -226,6 +225,11 @@ impl Scaling {
         // A member that has been down since this node started is probably as full as the others.
         ClusterLoad { fill: total.fill * total.members / reports.max(1), ..total }
     }
+}
+
+/// Returns whether any node keeps hints. A former member that is down never reports that its hints are gone.
+fn has_hints(placement: &Placement, view: &ClusterView) -> bool {
+    view.keepers().all().any(|node| !view.is_down(node) || placement.layout().member(node).is_some())
 }
 
 fn zones_of(placement: &Placement) -> BTreeSet<&Zone> {

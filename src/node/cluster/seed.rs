@@ -23,9 +23,13 @@ impl Seed {
     pub fn hear_of(&mut self, card: &Card) {
         if self.address == card.address {
             self.member = Some(card.node);
-        } else if self.member == Some(card.node) {
-            self.member = None;
+        } else {
+            self.forget(card.node);
         }
+    }
+
+    pub fn forget(&mut self, node: NodeId) {
+        self.member.take_if(|member| *member == node);
     }
 
     pub fn member(&self) -> Option<NodeId> {

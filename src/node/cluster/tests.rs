@@ -59,7 +59,11 @@ fn a_node_is_elected_founder_only_while_its_seeds_are_up() {
         meet(&mut cluster, &mut bench, 2, LayoutId::default());
         for _ in 0..100 * u32::from(is_silent) {
             bench.pass(bench.shared.config.gossip_every);
-            cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
+            cluster.beat(
+                Vec::new(),
+                &bench.shared.config,
+                &mut Env::new(bench.now, &mut bench.disk, &mut bench.out),
+            );
         }
         assert_eq!((0..=PATIENCE).any(|_| found(&mut cluster, &mut bench).is_some()), !is_silent);
     }
@@ -193,7 +197,11 @@ fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
     for _ in 0..100 {
         bench.pass(Duration::from_secs(1));
         hear_at(&mut cluster, &mut bench, 6, 6);
-        cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
+        cluster.beat(
+            Vec::new(),
+            &bench.shared.config,
+            &mut Env::new(bench.now, &mut bench.disk, &mut bench.out),
+        );
     }
     assert_eq!(plan(&cluster), None, "node 6 must wait until the change completes");
     hear_at(&mut cluster, &mut bench, 5, 2);

@@ -155,7 +155,7 @@ impl Witness {
     /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to report.
     pub fn tell(&mut self, node: NodeId, audience: Audience, view: &ClusterView) -> Option<Testimony> {
         let reached = self.reached.filter(|_| view.watches(node));
-        // Only a reply is sure to reach `node`. A successor at its address would mistake the mark for its own.
+        // Only a reply names its recipient. Another node at the same address would mistake the mark for its own.
         let earlier = self.unchecked(node, view).filter(|_| matches!(audience, Audience::Asker(..)));
         let has_checked = self.checked.remove(&node);
         let testimony = Testimony { reached, earlier, has_checked };

@@ -5,13 +5,20 @@
 //! delay, its hashes never match. After a while, the node therefore fetches the slots that still differ.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::time::Instant;
+use crate::causal::dot::Dot;
+use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::message::{Message, NO_REPLY};
+use crate::node::repair::tag;
 use crate::node::repair::transfer::Transfer;
+use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, note_error};
 use crate::repair::exchange::{self, Exchange, TransferPage};
 use crate::repair::merkle::{GROUPS, slots_of};
@@ -35,6 +42,8 @@ pub struct Comparison {
     /// The time of the first reply that reported a difference, since the start or since a fetch has failed.
     differs_since: Option<Instant>,
     fetch: Option<Box<Transfer>>,
+    /// The replicas that lacked one of this node's old writes during the fetch.
+    behind: BTreeSet<NodeId>,
     /// The log position that covers the compared data.
     position: Position,
 }
@@ -51,6 +60,7 @@ impl Comparison {
             asked: None,
             differs_since: None,
             fetch: None,
+            behind: BTreeSet::new(),
             position,
         }
     }
@@ -75,6 +85,7 @@ impl Comparison {
             let sources =
                 self.left.iter().map(|(&node, &groups)| (node, shared_slots(groups, (node, me), placement)));
             self.fetch = Some(Box::new(Transfer::of_differences(sources, placement, ctx)));
+            self.behind.clear();
             ctx.fact(Fact::SweepFetched);
         }
         self.fetch.iter_mut().for_each(|fetch| fetch.throttle.adapt());
@@ -88,7 +99,11 @@ impl Comparison {
             let hashes = exchange::hashes(&replica.store.forest, *left, &placement.shared(node, me));
             *left = hashes.iter().fold(0, |groups, &(group, _)| groups | 1 << group);
             if *left > 0 {
-                ctx.send_tagged(node, self.tag, Exchange::Census { layout, series, hashes });
+                ctx.send_tagged(
+                    node,
+                    tag::addressed(self.tag, node),
+                    Exchange::Census { layout, series, hashes },
+                );
             }
             *left > 0
         });
@@ -124,20 +139,50 @@ impl Comparison {
         self.fetch.is_some()
     }
 
-    /// Merges a page of the fetch. If either node cannot read some of the data, a later fetch starts over.
+    /// Merges a page of the fetch. If either node cannot read some of the data, or if the source lacks an old write, a
+    /// later fetch starts over.
     pub fn on_page(&mut self, from: NodeId, page: TransferPage, replica: &mut Replica, ctx: &mut Context) {
         let (Some(fetch), is_intact) = (&mut self.fetch, page.content.unknown.is_empty()) else { return };
         let Some(entries) = fetch.take(from, page, replica.store.engine.delay(), ctx) else {
             return ctx.fact(Fact::ContentIgnored);
         };
+        let is_last = fetch.compared().question(from).is_none();
         let merged =
-            entries.iter().try_for_each(|(key, siblings)| replica.merge(key, siblings, ctx).map(drop));
-        if merged.inspect_err(|&error| note_error(error, ctx)).is_err() || !is_intact {
+            entries.iter().try_for_each(|(key, siblings)| self.reconcile(from, key, siblings, replica, ctx));
+        let is_in_vain = is_last && self.behind.contains(&from);
+        if merged.inspect_err(|&error| note_error(error, ctx)).is_err() || !is_intact || is_in_vain {
             (self.fetch, self.differs_since) = (None, None);
-        } else if fetch.compared().question(from).is_none() {
+        } else if is_last {
             self.on_matched(from, u128::MAX, replica, ctx.now.mono);
         }
         self.ask(replica, ctx);
+    }
+
+    /// Merges a replica's copy of `key`, and sends back any old write that it lacks. That replica may have ended its
+    /// own comparison before this node received the write in a [late frame](crate::node::repair::late_frames).
+    fn reconcile(
+        &mut self,
+        from: NodeId,
+        key: &Bytes,
+        theirs: &Siblings,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Result<(), StoreError> {
+        replica.merge(key, theirs, ctx)?;
+        let unswept = replica.store.floor_of(key)..self.series;
+        let is_missing = |&dot: &Dot| unswept.contains(&dot.series()) && !theirs.clock().covers(dot);
+        let is_behind = replica.store.look_at(key, ctx.disk, |held| {
+            held.ballot().is_none()
+                && held.clock().entries().iter().chain(held.clock().cloud()).any(is_missing)
+        })?;
+        if is_behind {
+            self.behind.insert(from);
+            let siblings = Arc::new(replica.store.load(key, ctx.disk)?);
+            if !replica.withholds(key, &siblings) {
+                ctx.send(from, Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false });
+            }
+        }
+        Ok(())
     }
 }
 
@@ -152,7 +197,6 @@ fn shared_slots(groups: u128, (one, other): (NodeId, NodeId), placement: &Placem
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::message::Message;
     use crate::node::testing::{Bench, written};
     use crate::repair::refetch::Content;
 

@@ -25,6 +25,7 @@ pub mod damage_age;
 pub mod deliveries;
 pub mod large_slots;
 pub mod late_frames;
+pub mod leavers;
 pub mod left_out;
 pub mod merkle;
 pub mod rebuild;
@@ -35,6 +36,7 @@ pub mod streak;
 pub mod surplus;
 pub mod swept;
 pub mod table;
+pub mod tag;
 pub mod throttle;
 pub mod tombstones;
 pub mod transfer;
@@ -195,7 +197,9 @@ impl Repair {
         if is_opening && self.agreement.note(from, messages.first(), placement, ctx.now.mono) {
             replica.numbering.has_keys_of(from, placement.partners(me));
         }
-        if let Some(&Exchange::Agreed { series, groups, .. }) = messages.first() {
+        if let Some(&Exchange::Agreed { series, groups, .. }) = messages.first()
+            && tag.is_some_and(|tag| tag::is_for(tag, me))
+        {
             self.sweep.on_matched(from, series, groups, replica, ctx);
         }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
@@ -249,7 +253,7 @@ impl Repair {
             Action::Agree { series, groups } => {
                 if let Some(comparison) = &mut self.sweep.comparison
                     && comparison.series == series
-                    && answers(Some(comparison.tag))
+                    && answers(Some(tag::addressed(comparison.tag, from)))
                 {
                     comparison.on_agreed(from, groups, ctx.now.mono);
                 }

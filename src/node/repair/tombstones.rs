@@ -41,8 +41,8 @@ use crate::member::view::ClusterView;
 use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-
 use crate::node::repair::comparison::Comparison;
+use crate::node::repair::leavers::Leavers;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, promises};
@@ -85,6 +85,7 @@ pub struct Sweep {
     /// The last time at which a sweep completed or none was in progress.
     waits_since: Instant,
     wait: SweepWait,
+    pub(in crate::node) leavers: Leavers,
 }
 
 /// How long the sweep in progress has been waiting, as of the last round.
@@ -116,6 +117,7 @@ impl Sweep {
             has_removed: false,
             waits_since: now,
             wait: SweepWait::default(),
+            leavers: Leavers::default(),
         }
     }
 
@@ -248,7 +250,7 @@ impl Sweep {
 
     /// Returns the minimum progress across all [`participants`].
     fn least(&self, placement: &Placement, ctx: &Context) -> SweepProgress {
-        let nodes = participants(placement, ctx.view).filter(|&node| node != ctx.me());
+        let nodes = participants(placement, &self.leavers, ctx.view).filter(|&node| node != ctx.me());
         nodes.fold(self.progress, |least, node| least.least(ctx.view.standing(node).sweep))
     }
 
@@ -350,25 +352,30 @@ impl Sweep {
     }
 }
 
-/// Returns the nodes that may hold or send older writes: the members and any other nodes that are up. A node can appear
-/// twice.
-fn participants(placement: &Placement, view: &ClusterView) -> impl Iterator<Item = NodeId> {
+/// Returns the nodes that may hold or send older writes: the members, any other nodes that are up, and the leavers that
+/// still have hints. A node can appear twice.
+fn participants(
+    placement: &Placement,
+    leavers: &Leavers,
+    view: &ClusterView,
+) -> impl Iterator<Item = NodeId> {
     // A sole member may lack the second observer that it needs to declare a former member down.
     let is_alone = placement.layout().members().len() == 1;
     let others = view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
     let others = others.filter(move |&node| !is_alone || view.usable(node));
-    placement.layout().nodes().chain(others)
+    placement.layout().nodes().chain(others).chain(leavers.with_hints(view))
 }
 
 /// Returns the sorted IDs of the nodes that hold up the sweep of the newest series: those in the earliest stage, and
 /// any unresponsive node that has stages left.
 pub fn laggards(
     placement: &Placement,
+    leavers: &Leavers,
     view: &ClusterView,
     is_usable: impl Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
     let nodes: BTreeMap<_, _> =
-        participants(placement, view).map(|node| (node, view.standing(node).sweep)).collect();
+        participants(placement, leavers, view).map(|node| (node, view.standing(node).sweep)).collect();
     let newest = nodes.values().map(|progress| progress.numbered).max().unwrap_or(0);
     let stages_left = |&SweepProgress { numbered, delivered, compared, known }: &SweepProgress| {
         [numbered, delivered, compared, known].into_iter().skip_while(|&series| series >= newest).count()

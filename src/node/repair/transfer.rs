@@ -28,6 +28,7 @@ use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::message::Message;
+use crate::node::repair::tag;
 use crate::node::repair::throttle::Throttle;
 use crate::node::replica::ingest::Ingestion;
 use crate::node::timer::Timer;
@@ -233,7 +234,8 @@ impl Transfer {
 
     /// Returns whether a page answers the comparison's outstanding request to `from`.
     pub fn compares(&self, from: NodeId, page: &TransferPage) -> bool {
-        page.pass == self.comparison.id && self.compared().question(from).as_ref() == Some(&page.content.part)
+        page.pass == tag::addressed(self.comparison.id, from)
+            && self.compared().question(from).as_ref() == Some(&page.content.part)
     }
 
     /// Stops waiting for a source.
@@ -263,10 +265,8 @@ impl Transfer {
             source.await_page(ctx);
             let wanted =
                 Wanted::new(source.slots.clone(), part.from.0, held, ctx.config.limits.transfer_roots);
-            ctx.send(
-                node,
-                Message::exchange(Exchange::Transfer { layout: self.layout, pass: *id, part, wanted }),
-            );
+            let pass = tag::addressed(*id, node);
+            ctx.send(node, Message::exchange(Exchange::Transfer { layout: self.layout, pass, part, wanted }));
         }
     }
 
@@ -283,7 +283,7 @@ impl Transfer {
         let backlog = delay.saturating_mul(DELAYS_PER_PAGE * pass.sources.len() as u64);
         let (source, now) = (pass.sources.get_mut(&from)?, ctx.now.mono);
         let entries = core::mem::take(&mut page.content.entries);
-        if page.pass != pass.id {
+        if page.pass != tag::addressed(pass.id, from) {
             return None;
         }
         if !pass.refetch.take(from, page.content) {

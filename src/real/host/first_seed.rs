@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::vec::Vec;
 
 use tokio::net::lookup_host;
+use tracing::warn;
 
 use crate::base::id::Address;
 use crate::node::config::Config;
@@ -24,6 +25,12 @@ pub async fn recognised(config: &NodeConfig) -> Config {
         && port_of(first) == port_of(&node.address)
     {
         let (named, own) = tokio::join!(resolve(first, config.peer), resolve(&node.address, config.peer));
+        if named.is_empty() {
+            warn!(
+                "cannot resolve the first seed {first}; if it names this node and no cluster exists yet, restart the \
+                 node once the name resolves, or use the name in `advertise`"
+            );
+        }
         // A name that also stands for other machines would make each of them found a cluster.
         if !named.is_empty() && named.iter().all(|address| own.contains(address)) {
             *first = node.address.clone();
@@ -40,12 +47,15 @@ async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
 
 /// Returns how long a node that has just been opened keeps its clients waiting. An empty directory does not tell a
 /// first seed whether it is new or has lost its disk. In the second case, it would report existing keys as missing and
-/// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round.
+/// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round, but
+/// an attempt to reach a machine that was down may take three rounds to time out and be repeated.
 ///
 /// A node with the default `peer` does not wait, because no other machine can reach it.
 pub fn client_delay(config: &NodeConfig, look: Look) -> Option<Duration> {
     let node = &config.node;
     let founds =
         look.placement().is_none() && node.seeds.first() == Some(&node.address) && node.founders == 1;
-    (founds && config.peer != PEER).then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * 3 / 2)
+    let half_rounds = if config.peer.ip().is_loopback() { 3 } else { 8 };
+    (founds && config.peer != PEER)
+        .then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * half_rounds / 2)
 }

@@ -41,6 +41,9 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 "the layout file is damaged or missing: waiting up to an hour for any other members to send the \
                  layouts; check the health of the disk"
             ),
+            Fact::LayoutCopyLost => {
+                warn!("one of the two copies of the layout file was unusable; check the health of the disk");
+            }
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
                 info!(

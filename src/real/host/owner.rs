@@ -316,7 +316,10 @@ impl Owner {
             return Some(Ended::Halted(halt));
         }
         for (node, address) in self.out.addresses.drain(..) {
-            self.links.learn(node, &address);
+            match address {
+                Some(address) => self.links.learn(node, &address),
+                None => self.links.forget(node),
+            }
         }
         // Read the sender details after the step, because the step may have incremented the node's generation.
         let sender = self.node.sender();

@@ -145,10 +145,18 @@ impl Links {
             return;
         }
         let before = self.nodes.insert(node, address.clone());
-        if let Some(before) = before.filter(|before| before != address)
-            && !self.nodes.values().any(|used| *used == before)
-        {
-            self.links.remove(&before);
+        self.close_unused(before);
+    }
+
+    /// Drops the address of `node`, and closes the link to it unless another node uses that address.
+    pub fn forget(&mut self, node: NodeId) {
+        let before = self.nodes.remove(&node);
+        self.close_unused(before);
+    }
+
+    fn close_unused(&mut self, address: Option<Address>) {
+        if let Some(unused) = address.filter(|address| self.nodes.values().all(|used| used != address)) {
+            self.links.remove(&unused);
         }
     }
 
@@ -215,11 +223,11 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     // The start of the previous attempt, if frames were queued during that attempt.
     let mut queued_since = None;
-    let mut check = names::CHECKS.0;
+    let (mut check, mut last) = (names::CHECKS.0, None);
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
-        match open(&name, &trust, refusals, timing.patience).await {
+        match open(&name, &mut last, &trust, refusals, timing.patience).await {
             Ok((connected, (stream, keys))) => {
                 if queued_since.take().unwrap_or(began).elapsed() >= timing.patience {
                     frames.clear();
@@ -231,7 +239,7 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
                     true => info!("connected to {address}"),
                     false => debug!("connected to {address}"),
                 }
-                (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
+                (pause, in_a_row, failures, last) = (BACKOFF.0, 0, 0, Some(connected));
                 tokio::select! {
                     Err(error) = carry(stream, keys, frames, &queue) => {
                         info!("lost the connection to {address}: {error}; check the network and that node's log");
@@ -239,6 +247,7 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
                     }
                     () = name.leaves(connected, &mut check) => {
                         info!("{address} no longer resolves to {connected}; reconnecting");
+                        last = None;
                     }
                 }
             }
@@ -266,11 +275,14 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
 /// Returns the IP address that `name` led to and the greeted connection.
 async fn open(
     name: &Name,
+    last: &mut Option<SocketAddr>,
     trust: &Trust,
     refusals: usize,
     patience: Duration,
 ) -> io::Result<(SocketAddr, (Transport, Keys))> {
-    let stream = name.connect(CONNECT).await?;
+    let stream = name.connect(*last, CONNECT).await?;
+    // If the greeting fails, the address may belong to another machine by now.
+    *last = None;
     fail_after(&stream, patience)?;
     Ok((stream.peer_addr()?, tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await??))
 }
@@ -420,5 +432,24 @@ mod tests {
         links.learn(NodeId(3), &Address(moved.to_string().into()));
         assert!(links.links.is_empty(), "the link to the old address should be closed");
         accepted(&second, &mut links, &to).await;
+    }
+
+    #[tokio::test]
+    async fn a_link_reconnects_while_lookups_fail_and_closes_when_its_node_is_forgotten() {
+        static RECORD: Mutex<Option<SocketAddr>> = Mutex::new(None);
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        *RECORD.lock().expect("no test panics with the lock") = listener.local_addr().ok();
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        links.resolver = |_| {
+            let once = RECORD.lock().expect("no test panics with the lock").take();
+            Ok([once.ok_or(io::ErrorKind::TimedOut)?].into())
+        };
+        links.learn(NodeId(3), &Address("peer:7000".into()));
+        for _ in 0..2 {
+            let mut stream = accepted(&listener, &mut links, &Target::Node(NodeId(3))).await;
+            answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
+        }
+        links.forget(NodeId(3));
+        assert!(links.nodes.is_empty() && links.links.is_empty());
     }
 }

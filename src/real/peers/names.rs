@@ -7,6 +7,7 @@
 use std::future;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::pin::pin;
 use std::string::{String, ToString};
 use std::time::Duration;
 use std::vec::Vec;
@@ -15,8 +16,10 @@ use crate::real::host::socket::{self, Stream};
 
 /// The timeout for a lookup. The system's resolver needs five seconds to skip each name server that is down.
 const LOOKUP: Duration = Duration::from_secs(30);
-/// The first and the longest pause between checks of a connection. A stale record soon expires, so the pause doubles.
+/// The first and the longest pause between checks of a connection. A stale record soon expires, so the pause grows.
 pub const CHECKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The pause grows by one part in this many, which bounds how long a wrong connection outlasts its record.
+const GROWTH: u32 = 8;
 
 /// A blocking function that resolves `host:port`.
 pub type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
@@ -42,10 +45,19 @@ impl Name {
         lookup.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the name lookup timed out"))??
     }
 
-    /// Connects to the first of the name's addresses that answers within `patience`.
-    pub async fn connect(&self, patience: Duration) -> io::Result<Stream> {
+    /// Connects to the first of the name's addresses that answers within `patience`. If the lookup fails or is slow,
+    /// tries the `last` address that worked, so that a cluster can reconnect while its name servers are down.
+    pub async fn connect(&self, last: Option<SocketAddr>, patience: Duration) -> io::Result<Stream> {
+        let mut lookup = pin!(self.resolve());
+        let prompt = tokio::time::timeout(patience / 2, &mut lookup).await;
+        if let Some(last) = last.filter(|_| !matches!(prompt, Ok(Ok(_))))
+            && let Ok(stream) = socket::connect(&last.to_string(), patience).await
+        {
+            return Ok(stream);
+        }
+        let addresses = if let Ok(found) = prompt { found } else { lookup.await };
         let mut failure = io::Error::other("the name has no address");
-        for address in self.resolve().await? {
+        for address in addresses? {
             match socket::connect(&address.to_string(), patience).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failure = error,
@@ -62,8 +74,9 @@ impl Name {
         }
         loop {
             tokio::time::sleep(*pause).await;
-            *pause = (*pause * 2).min(CHECKS.1);
+            *pause = (*pause + *pause / GROWTH).min(CHECKS.1);
             if self.resolve().await.is_ok_and(|addresses| !addresses.contains(&connected)) {
+                *pause = (*pause * 2).min(CHECKS.1);
                 return;
             }
         }

@@ -18,8 +18,12 @@
 //! a context reflects every write that the context covers. `ID` makes a write safe to retry through any node. It takes
 //! two numbers chosen by the client: a client ID and a request number. Unknown arguments cause an error.
 
+use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
+use std::sync::Mutex;
+
+use tracing::warn;
 
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::refused;
@@ -49,7 +53,18 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
         None => unknown(&name(), args),
     };
     let admitted = action.and_then(|action| admit(&action, user).map(|()| action));
-    admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+    admitted
+        .inspect_err(|error| log_refusal(args[0], error))
+        .unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+}
+
+/// Warns the first time that each command is refused as unsupported. Some libraries hide the error and fall back to
+/// commands that are not atomic. The error itself is not logged, because it may contain a key.
+fn log_refusal(name: &[u8], error: &str) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if error.starts_with("UNSUPPORTED ") && LOGGED.lock().is_ok_and(|mut logged| logged.insert(upper(name))) {
+        warn!("refused an unsupported use of {0}; `KV.HELP {0}` explains what works", upper(name));
+    }
 }
 
 /// Returns an error if the action names a key that `user` may not access. Key-listing commands take no key arguments;

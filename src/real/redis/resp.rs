@@ -73,7 +73,8 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
         };
         let length = match usize::try_from(length) {
             Ok(length) if length <= BULK_MAX => length,
-            _ => return refuse("invalid bulk length"),
+            Ok(_) => return refuse(&format!("invalid bulk length: no value can exceed {VALUE_MAX} bytes")),
+            Err(_) => return refuse("invalid bulk length"),
         };
         let end = start + length;
         if end + 2 > REQUEST_MAX {

@@ -279,8 +279,9 @@ fn finish(partial: &Path) -> io::Result<()> {
 
 /// Reads every byte of the data in `folder`. Fails with `advice` if any of it is damaged.
 pub fn verify(folder: &Path, advice: &str) -> io::Result<()> {
-    // A node that has not joined a cluster yet has no layout file.
-    let layout = findings::of_layout(&mut ReadOnly::new(folder), false);
+    // A node that has not joined a cluster yet has no layout file, and any other node needs only one of the copies.
+    let disk = &mut ReadOnly::new(folder);
+    let layout = findings::of_layout(disk, false).filter(|_| Notes::read(disk).is_err());
     match look(folder, true)?.findings.first().or(layout.as_ref()) {
         None => Ok(()),
         Some(finding) => {

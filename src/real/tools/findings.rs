@@ -26,9 +26,10 @@ pub fn add_own(found: &mut Inspection, disk: &mut dyn Disk) {
     };
     // A node's disk stays new until the node has joined a cluster. Before then, the node may have no layout.
     let is_new = matches!(identity, Ok(Some(identity)) if identity.memory == Memory::New);
-    let identity = flaw.map(|what| finding(FileKind::Identity, what));
+    let identity = flaw.map(|what| finding(FileName::new(FileKind::Identity, 0), what));
     for (kind, finding) in [(FileKind::Identity, identity), (FileKind::Layout, of_layout(disk, !is_new))] {
-        let size = found.files.iter().find(|(file, _)| file.kind == kind).map_or(0, |&(_, bytes)| bytes);
+        let size =
+            found.files.iter().filter(|(file, _)| file.kind == kind).map(|&(_, bytes)| bytes).sum::<u64>();
         match finding {
             Some(finding) => found.findings.push(finding),
             None => found.verified_bytes += size,
@@ -36,19 +37,20 @@ pub fn add_own(found: &mut Inspection, disk: &mut dyn Disk) {
     }
 }
 
-/// Checks the layout file. A missing file counts as damage only if it `is_expected`.
+/// Checks both copies of the layout file. A missing file counts as damage only if it `is_expected`.
 pub fn of_layout(disk: &mut dyn Disk, is_expected: bool) -> Option<Finding> {
-    let what = match Notes::read(disk).err()? {
+    let (file, flaw) = Notes::flaw(disk)?;
+    let what = match flaw {
         FileError::Disk(DiskError::NotFound) => is_expected.then_some(MISSING)?,
         FileError::Disk(_) => UNREADABLE,
         FileError::Damaged => DAMAGED,
         FileError::Format => UNSUPPORTED,
     };
-    Some(finding(FileKind::Layout, what))
+    Some(finding(file, what))
 }
 
-fn finding(kind: FileKind, what: &str) -> Finding {
-    Finding { file: FileName::new(kind, 0), offset: 0, what: what.into(), unknown: None }
+fn finding(file: FileName, what: &str) -> Finding {
+    Finding { file, offset: 0, what: what.into(), unknown: None }
 }
 
 /// Returns what to do about the findings, in whole sentences. The list is empty if there are no findings.
@@ -72,8 +74,12 @@ pub fn advice(found: &Inspection, prospects: Prospects) -> Vec<String> {
     if any(&is_fatal) {
         return [format!("The node's data cannot be opened. {replacement}.")].into();
     }
-    let layout = "The node can start without its layout file. Start it while the other members are up, so that it \
-                  fetches the layouts from them. A node that is alone founds its cluster again and keeps its data.";
+    let layout = if prospects.is_replicated.is_some() {
+        "Start the node: it restores the layout file from the other copy."
+    } else {
+        "The node can start without its layout file. Start it while the other members are up, so that it \
+         fetches the layouts from them. A node that is alone founds its cluster again and keeps its data."
+    };
     let keys = match prospects.is_replicated {
         Some(true) => "Start the node: it fetches the damaged keys from the other replicas.".into(),
         Some(false) => format!("The node can start, but it cannot read the damaged keys. {replacement}."),

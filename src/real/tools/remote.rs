@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::real::host::socket;
+use crate::real::peers::names::{self, Name};
 use crate::real::tls::pem::{Pem, PemError, Purpose, client_settings};
 use crate::real::tls::transport::Transport;
 
@@ -85,9 +85,10 @@ impl Remote {
         self.tls.is_some()
     }
 
-    /// Connects to the node, timing out after `patience`.
+    /// Connects to the node, giving each of its addresses `patience` to answer.
     pub async fn connect(&self, patience: Duration) -> io::Result<Transport> {
-        let stream = socket::connect(&self.address, patience).await?;
+        let stream =
+            Name { text: self.address.clone(), resolver: names::system }.connect(None, patience).await?;
         let Some(tls) = &self.tls else { return Ok(Transport::Plain(stream)) };
         let host = self.address.rsplit_once(':').unwrap_or_default().0.trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;

@@ -33,6 +33,7 @@ use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
+use crate::sim::world::host::Host;
 use crate::sim::world::host::{host_of, supersedes};
 use crate::sim::world::operation::{Class, End, Operation};
 
@@ -301,7 +302,7 @@ impl Ghost {
         let mut remains: Vec<(usize, Remains)> = remains.collect();
         let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
         let may_drop = |host: usize| instead.is_some() && has_little_hint_space(world.hosts()[host].config());
-        let hinted = hints(&mut remains, &mut live, may_drop);
+        let hinted = hints(&mut remains, &mut live, may_drop, instead.map(|(host, _)| &world.hosts()[host]));
         let mut lost = Losses::default();
         // While all nodes are down, only their disks know the layout.
         let running = newest_placement(world);
@@ -437,12 +438,15 @@ fn has_little_hint_space(config: &Config) -> bool {
 }
 
 /// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store also
-/// has it. On a host that `may_drop` hints, only those count that the node must keep.
+/// has it. On a host that `may_drop` hints, only those count that the node must keep. A hint that has reached the
+/// `victim` of a fault does not count, because the acknowledgement that deletes it may be on its way.
 fn hints(
     remains: &mut [(usize, Remains)],
     live: &mut BTreeMap<usize, Option<Remains>>,
     may_drop: impl Fn(usize) -> bool,
+    victim: Option<&Host>,
 ) -> BTreeMap<Bytes, Vec<Clock>> {
+    let mut before_fault = None;
     let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
     for (number, remains) in remains {
         let readable = live.get_mut(number).map(|live| live.as_mut().map(Remains::hints).unwrap_or_default());
@@ -450,7 +454,11 @@ fn hints(
             let is_same = |(to, of, held): &(NodeId, Bytes, Clock)| {
                 (*to, of) == (target, &key) && held.descends(&clock)
             };
-            let is_kept = !may_drop(*number) || remains.is_lasting(target, &key);
+            let is_delivered = victim.filter(|victim| victim.id() == target).is_some_and(|victim| {
+                let store = before_fault.get_or_insert_with(|| remains::after_power_loss(victim)).as_mut();
+                store.and_then(|store| store.load(&key)).is_some_and(|held| held.clock().descends(&clock))
+            });
+            let is_kept = !is_delivered && (!may_drop(*number) || remains.is_lasting(target, &key));
             if is_kept && readable.as_ref().is_none_or(|readable| readable.iter().any(is_same)) {
                 hinted.entry(key).or_default().push(clock);
             }

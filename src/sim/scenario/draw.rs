@@ -182,7 +182,8 @@ fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) 
         }
         FaultKind::Clock => Some(draw_clock(node, stream)),
         FaultKind::Stop => Some(Action::Stop { node }),
-        FaultKind::Restart
+        FaultKind::Misrouting
+        | FaultKind::Restart
         | FaultKind::Leave
         | FaultKind::Replicas
         | FaultKind::Abort

@@ -63,6 +63,7 @@ impl Stage<'_> {
             | Typed::Loss(_)
             | Typed::Duplication(_)
             | Typed::Corruption(_)
+            | Typed::Misrouting(_)
             | Typed::Reordering(_)
             | Typed::Bandwidth(_)
             | Typed::Clog(_) => self.of_links(fault),
@@ -162,6 +163,12 @@ impl Stage<'_> {
                 &it.lasts,
                 [&it.from, &it.to, &it.only],
                 LinkFault::Duplication(share(&it.share)?),
+            ),
+            Typed::Misrouting(it) => self.on_links(
+                &it.at,
+                &it.lasts,
+                [&it.from, &it.to, &it.only],
+                LinkFault::Misrouting(share(&it.share)?),
             ),
             Typed::Corruption(it) => self.on_links(
                 &it.at,
@@ -595,5 +602,6 @@ fn files(files: Files) -> disk::Files {
     match files {
         Files::Tables => disk::Files::Tables,
         Files::Any => disk::Files::Any,
+        Files::Layouts => disk::Files::Layouts,
     }
 }

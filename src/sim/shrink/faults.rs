@@ -10,7 +10,7 @@ use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws::{between, number, span};
 use crate::sim::world::clock::{ClockFault, Which};
-use crate::sim::world::disk::{Asked, Damage, DiskFault, Files, Unsynced};
+use crate::sim::world::disk::{Asked, Damage, DiskFault, Unsynced};
 use crate::sim::world::fault::{Action, Fault, Moment};
 use crate::sim::world::impair::Impairment;
 use crate::sim::world::network::LinkFault;
@@ -82,7 +82,7 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
         }
         Action::Disk { node, what } => [&[on(node)][..], &disk(what)].concat(),
         Action::Damage { node, what, files } => {
-            let files = if *files == Files::Tables { "tables" } else { "any" };
+            let files = files.name();
             let size = match *what {
                 Damage::Rot { bits } => Some(("bits", number(bits.into()))),
                 Damage::LostWrite { sectors } => Some(("sectors", number(sectors.into()))),
@@ -165,9 +165,10 @@ fn link(what: &LinkFault) -> Vec<Entry> {
     let share = |share: Ppm| ("share", Value::from(share.to_string()));
     match *what {
         LinkFault::Delay { min, max } => [("by", between(span(min), span(max)))].into(),
-        LinkFault::Loss(part) | LinkFault::Duplication(part) | LinkFault::Corruption(part) => {
-            [share(part)].into()
-        }
+        LinkFault::Loss(part)
+        | LinkFault::Duplication(part)
+        | LinkFault::Corruption(part)
+        | LinkFault::Misrouting(part) => [share(part)].into(),
         LinkFault::Reordering { share: part, by } => [share(part), ("by", span(by))].into(),
         LinkFault::Bandwidth(bytes) => [("bytes_per_second", number(bytes))].into(),
         LinkFault::Clog => Vec::new(),

@@ -47,6 +47,8 @@ pub enum Fate {
         after: Duration,
         again: Option<Duration>,
         garbled: Option<u64>,
+        /// The node that receives the frame in place of its addressee. This may be the sender.
+        astray: Option<usize>,
     },
 }
 
@@ -181,7 +183,10 @@ impl Network {
         let held = passage.not_before.since(now).0 + passage.delay.0;
         let after = Duration(after.0 + held);
         let again = passage.again.then_some(Duration(again.0 + held));
-        Fate::Arrives { after, again, garbled: passage.garbled }
+        let others = self.nodes as u64 - 1;
+        let astray =
+            passage.astray.and_then(|draw| Some((to + 1 + draw.checked_rem(others)? as usize) % self.nodes));
+        Fate::Arrives { after, again, garbled: passage.garbled, astray }
     }
 
     /// Returns whether a cut would currently block a frame on this link.
@@ -388,7 +393,7 @@ mod tests {
             let mut changed = 0;
             for (frame, (&expected, &found)) in expected.iter().zip(&found).enumerate() {
                 changed += usize::from(expected != found);
-                let Fate::Arrives { after: soon, again: None, garbled: None } = expected else {
+                let Fate::Arrives { after: soon, again: None, garbled: None, .. } = expected else {
                     panic!("a healthy network altered a frame");
                 };
                 match (what, found) {

@@ -47,6 +47,8 @@ pub struct Question {
     waits_for: Vec<NodeId>,
     /// Whether the query went to every other replica and every answer so far has been merged.
     is_complete: bool,
+    /// The highest floor of a replica that has nothing for the key. A merge does not store such an answer.
+    floor: u32,
     /// The progress of a query that only needs to catch up.
     quorum: Option<Quorum>,
 }
@@ -68,8 +70,9 @@ impl Quorum {
 /// How a query has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learned {
-    /// How certain this node now is of its own earlier writes to the key.
-    Own(Certainty),
+    /// How certain this node now is of its own earlier writes to the key, and the series below which all writes to
+    /// the key are known to have been deleted.
+    Own(Certainty, u32),
     /// The key's replicas have changed, so the write has to start over.
     Moved,
     /// This node has caught up as far as the request requires.
@@ -125,7 +128,7 @@ impl Question {
     fn learned(&self) -> Learned {
         let Some(quorum) = &self.quorum else {
             let is_certain = self.is_complete && self.waits_for.is_empty();
-            return Learned::Own(if is_certain { Certainty::Asked } else { Certainty::Alone });
+            return Learned::Own(if is_certain { Certainty::Asked } else { Certainty::Alone }, self.floor);
         };
         match quorum.shortfall().filter(|_| !self.consistency.sloppy) {
             None => Learned::Latest,
@@ -208,6 +211,7 @@ impl Questions {
             late,
             waits_for,
             is_complete,
+            floor: 0,
             quorum,
         };
         self.0.insert(op, question);
@@ -252,6 +256,11 @@ impl Questions {
             Held::Digest(_) | Held::Refused => false,
         };
         question.is_complete &= is_merged;
+        if let Held::Siblings(held) = held
+            && held.is_empty()
+        {
+            question.floor = question.floor.max(held.clock().floor());
+        }
         if let Some(quorum) =
             question.quorum.as_mut().filter(|_| is_merged && matches!(held, Held::Siblings(_)))
         {
@@ -360,7 +369,7 @@ mod tests {
             assert!(questions.has(op));
             let (question, certainty) =
                 questions.on_fetched(op, second, &held, replica, ctx).expect("all have answered");
-            assert_eq!((question.request.key, certainty), (key.clone(), Learned::Own(Certainty::Asked)));
+            assert_eq!((question.request.key, certainty), (key.clone(), Learned::Own(Certainty::Asked, 0)));
             assert!(!questions.has(op));
             let stored = replica.store.load(&key, ctx.disk).expect("readable");
             assert_eq!(stored, written("own write that was lost"));
@@ -375,9 +384,9 @@ mod tests {
             bench.act(|replica, ctx| questions.on_fetched(op, node, &held, replica, ctx)).map(|ended| ended.1)
         };
         assert_eq!(answer(first, Held::Refused), None, "the query should wait for the other replica");
-        assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Learned::Own(Certainty::Alone)));
+        assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Learned::Own(Certainty::Alone, 0)));
         let (mut bench, mut questions, op, ..) = asked();
         let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("the query was open");
-        assert_eq!((late.1, questions.len()), (Learned::Own(Certainty::Alone), 0));
+        assert_eq!((late.1, questions.len()), (Learned::Own(Certainty::Alone, 0), 0));
     }
 }

@@ -103,10 +103,10 @@ impl Writes {
             ctx.fact(Fact::RebuildingRefused);
             return Err(Rejection::Rebuilding);
         }
-        let certainty = match learned {
+        let (certainty, swept) = match learned {
             Some(Learned::TooLittle(rejection)) => return Err(rejection),
-            Some(Learned::Own(certainty)) => certainty,
-            Some(Learned::Latest | Learned::Moved) | None => ask::certainty(route, ctx),
+            Some(Learned::Own(certainty, swept)) => (certainty, swept),
+            Some(Learned::Latest | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
         };
         if learned.is_none()
             && let quorum @ Some(_) = ask::must_catch_up(&request.command, route, consistency, ctx)
@@ -115,7 +115,8 @@ impl Writes {
             self.questions.ask(asker, route, request, consistency, quorum, ctx);
             return Ok(());
         }
-        let Some((numbered, position)) = number_and_store(request, route, certainty, replica, ctx)? else {
+        let Some((numbered, position)) = number_and_store(request, route, certainty, swept, replica, ctx)?
+        else {
             if replica.store.engine.is_full() {
                 // This node would be unable to store the other replicas' answers, so there is no point in querying
                 // them.
@@ -183,7 +184,7 @@ impl Writes {
     }
 
     /// Resumes a write that was waiting for answers from the other replicas. Returns a client's write if its slot has
-    /// moved to other nodes in the meantime. A peer that forwarded a write tries again by itself.
+    /// moved away or become incomplete in the meantime. A peer that forwarded a write tries again by itself.
     fn resume(
         &mut self,
         (question, learned): (Question, Learned),
@@ -194,19 +195,18 @@ impl Writes {
         consistency.timeout = deadline.since(ctx.now.mono);
         let slot = slot_of(&request.key);
         let placement = ctx.placement;
+        let can_coordinate = ctx.is_replica(&request.key) && replica.completeness.is_complete(slot, ctx);
         let begun = match placement {
             None => Err(Rejection::Forming),
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
             Some(_) if ctx.now.mono >= deadline => {
                 Err(if let Learned::TooLittle(why) = learned { why } else { Rejection::Overloaded })
             }
-            Some(placement) if !placement.owns(ctx.me(), slot) => {
-                if !matches!(asker, Asker::Peer { .. }) {
-                    request.options.timeout = Some(consistency.timeout);
-                    return Some(HandedBack { asker, way: Way::default(), zone, request });
-                }
-                Err(Rejection::NO_COORDINATOR)
+            Some(_) if !matches!(asker, Asker::Peer { .. }) && !can_coordinate => {
+                request.options.timeout = Some(consistency.timeout);
+                return Some(HandedBack { asker, way: Way::default(), zone, request });
             }
+            Some(placement) if !placement.owns(ctx.me(), slot) => Err(Rejection::NO_COORDINATOR),
             // A query does not count towards the backlog. The replicas would refuse the write after it had been stored
             // here, and its outcome would be unknown.
             Some(_) if replica.is_backlogged(ctx.me(), ctx) => Err(Rejection::Overloaded),

@@ -54,18 +54,19 @@ impl Basis<'_> {
 
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
 /// numbered write and the position up to which the log must be durable for the write to survive a crash. Returns `None`
-/// if the node must query the other replicas first.
+/// if the node must query the other replicas first. `swept` is the floor that such a query has revealed.
 pub fn number_and_store(
     request: &Request,
     route: &Route,
     certainty: Certainty,
+    swept: u32,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
     let &Route { placement, slot, .. } = route;
     let stored = replica.store.read_out(slot, &request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
     let basis = Basis::Data(certainty, placement.replicas(slot));
-    let kept = store(&stored, request, basis, replica, ctx);
+    let kept = store(&stored, request, basis, swept, replica, ctx);
     replica.store.put_back(stored);
     kept
 }
@@ -74,6 +75,7 @@ fn store(
     stored: &Stored,
     request: &Request,
     basis: Basis,
+    swept: u32,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
@@ -89,9 +91,9 @@ fn store(
     if is_plain && stored.floor < replica.store.floor_series() {
         // The slot has no floor because this node may lack some old writes, which a plain write has to replace.
         match basis {
-            Basis::Data(Certainty::Stored, _) => return Ok(None),
+            _ if !basis.has_asked() => return Ok(None),
             Basis::Data(Certainty::Asked, _) => before.raise_floor(replica.store.floor_series()),
-            _ => {}
+            _ => before.raise_floor(swept.min(replica.store.floor_series())),
         }
     }
     let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {

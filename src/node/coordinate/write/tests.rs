@@ -56,7 +56,7 @@ fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_lay
             &route,
             &request,
             &consistency,
-            Some(Learned::Own(Certainty::Asked)),
+            Some(Learned::Own(Certainty::Asked, 0)),
             replica,
             ctx,
         )

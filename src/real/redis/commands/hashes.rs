@@ -126,15 +126,17 @@ fn hincrbyfloat(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
         let held = node.read(&key).await?;
         let until = held.until;
-        let old = match held.field(&name)? {
+        let leaf = held.field(&name)?;
+        let existed = leaf.is_some();
+        let old = match leaf {
             Some(leaf) => Decimal::parse(&text_of(&leaf).ok_or(WRONG_TYPE)?)
                 .map_err(|_| "ERR hash value is not a float".to_owned())?,
             None => Decimal::ZERO,
         };
         let assign = |value: &Bytes| node.edit(&key, vec![edit(Some(&name), Update::Assign(value.clone()))]);
         let mut next = Bytes::from(old.plus(by)?.to_string().as_str());
-        if assign(&next).await? == 1 && until.is_some_and(is_soon) {
-            // The field is new, so the hash may have expired since the read. Its total must not carry over.
+        if assign(&next).await? == 1 && existed && until.is_some_and(is_soon) {
+            // The field was gone, so the hash may have expired since the read. Its total must not carry over.
             next = Bytes::from(Decimal::ZERO.plus(by)?.to_string().as_str());
             assign(&next).await?;
         }

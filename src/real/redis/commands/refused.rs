@@ -219,7 +219,7 @@ pub const TABLE: &[Refusal] = &[
             "MODULE",
         ],
         why: "manages a Redis server",
-        instead: "use `kvnode cluster`; to stop a node, send it a signal",
+        instead: "use `kvnode cluster` or `kvnode backup`; to stop a node, send it a signal",
     },
 ];
 

@@ -30,6 +30,8 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 const CHECK_EVERY: u32 = 100;
 /// The maximum nesting depth of tables in a reply.
 const DEPTH_MAX: usize = 8;
+/// The script flags that concern only restrictions that this server does not have.
+const HARMLESS_FLAGS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 /// These functions are removed from the base library because they could read files, write to the node's output, load
 /// bytecode (which Lua does not verify) or bypass the instruction limit. (Exceeding the limit raises an error that
 /// `pcall` could catch, and the limit does not apply to coroutines or finalisers.)
@@ -67,10 +69,11 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
     let args: mlua::Result<Vec<_>> = args.iter().map(|arg| lua.create_string(&**arg)).collect();
     globals.set("ARGV", lua.create_sequence_from(args?)?)?;
     let redis = lua.create_table()?;
-    for (name, field) in [("error_reply", "err"), ("status_reply", "ok")] {
-        let reply = move |lua: &Lua, text: LuaString| lua.create_table_from([(field, text)]);
-        redis.set(name, lua.create_function(reply)?)?;
-    }
+    redis.set(
+        "status_reply",
+        lua.create_function(|lua, text: LuaString| lua.create_table_from([("ok", text)]))?,
+    )?;
+    redis.set("error_reply", lua.create_function(error_reply)?)?;
     redis.set("sha1hex", lua.create_function(|_, text: LuaString| Ok(sha1_hex(&text.as_bytes())))?)?;
     // Scripts written for Redis 3.2 to 6 call this function before they read the time.
     redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
@@ -80,6 +83,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
         redis.set(name, level)?;
     }
     globals.set("redis", &redis)?;
+    protect(&globals, &lua)?;
     let one = RefCell::new(one);
     let call = &|words: Variadic<LuaValue>| -> Result<Value, String> {
         let mut room = Room::default();
@@ -92,7 +96,11 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
         redis.set("call", scope.create_function(strict)?)?;
         let lenient = move |lua: &Lua, words| to_lua(lua, call(words).unwrap_or_else(Value::Error));
         redis.set("pcall", scope.create_function(lenient)?)?;
-        let script = lua.load(code).set_mode(ChunkMode::Text).set_name("=user_script").into_function()?;
+        let script = lua
+            .load(without_shebang(code)?)
+            .set_mode(ChunkMode::Text)
+            .set_name("=user_script")
+            .into_function()?;
         // An error that is not caught inside Lua would lose the contents of a table such as `{err = "..."}`.
         match pcall.call(script)? {
             (true, result) => from_lua(result, DEPTH_MAX, &mut Room::default()),
@@ -103,6 +111,36 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
             (false, error) => Err(Error::runtime(error.to_string()?)),
         }
     })
+}
+
+/// Makes it an error to use an undefined global variable. A misspelt name would otherwise silently be `nil`.
+fn protect(globals: &Table, lua: &Lua) -> mlua::Result<()> {
+    let read = lua.create_function(|_, (_, name): (Table, String)| -> mlua::Result<()> {
+        Err(Error::runtime(format!("Script attempted to access nonexistent global variable '{name}'")))
+    })?;
+    let write = lua.create_function(|_, ()| -> mlua::Result<()> {
+        Err(Error::runtime("Attempt to modify a readonly table"))
+    })?;
+    globals.set_metatable(Some(lua.create_table_from([("__index", read), ("__newindex", write)])?))
+}
+
+/// Removes a first line such as `#!lua flags=allow-oom`, but keeps the line numbers.
+fn without_shebang(code: &[u8]) -> mlua::Result<&[u8]> {
+    let Some(rest) = code.strip_prefix(b"#!lua") else { return Ok(code) };
+    let (line, body) = rest.split_at(rest.iter().position(|&byte| byte == b'\n').unwrap_or(rest.len()));
+    let line = String::from_utf8_lossy(line);
+    let mut flags = line.trim().trim_start_matches("flags=").split_terminator(',');
+    match flags.find(|flag| !HARMLESS_FLAGS.contains(flag)) {
+        Some(flag) => Err(Error::runtime(format!("UNSUPPORTED the flag {flag} is not enforced: remove it"))),
+        None => Ok(body),
+    }
+}
+
+/// As in Redis, a message without an error code gets `ERR`.
+fn error_reply(lua: &Lua, text: LuaString) -> mlua::Result<Table> {
+    let text = text.to_string_lossy();
+    let text = text.strip_prefix('-').unwrap_or(&text);
+    lua.create_table_from([("err", if text.contains(' ') { text.into() } else { format!("ERR {text}") })])
 }
 
 /// Returns the hook that ends a script once it has used too many instructions or too much time.
@@ -184,6 +222,12 @@ fn from_table(table: &Table, depth: usize, room: &mut Room) -> mlua::Result<Valu
     if let Some(status) = text("ok")? {
         return Ok(if status == "OK" { Value::Simple("OK") } else { Value::Status(status) });
     }
+    for kind in ["double", "map", "set", "big_number", "verbatim_string"] {
+        if !table.raw_get::<LuaValue>(kind)?.is_nil() {
+            let error = format!("UNSUPPORTED a script cannot return a {kind}: return a string or an array");
+            return Err(Error::runtime(error));
+        }
+    }
     // As in Redis, an array ends at the first nil.
     let mut all = Vec::new();
     for value in table.sequence_values::<LuaValue>() {
@@ -221,6 +265,8 @@ mod tests {
         for (code, expected) in [
             ("return 3.99", Value::Integer(3)),
             ("return false", Value::Null),
+            ("#!lua flags=allow-oom\nreturn 1", Value::Integer(1)),
+            ("return redis.error_reply('-oops')", Value::error("ERR oops")),
             (
                 "return (('2024-01-02T12:00:00.000Z'):match('(%d+)-(%d+)-(%d+)T(%d+):(%d+):(%d+)'))",
                 Value::bulk("2024"),
@@ -254,6 +300,10 @@ mod tests {
             ("return redis.call('incr', KEYS[1])", "ERR value is not an integer"),
             ("return dofile('/etc/passwd')", "dofile"),
             ("return os.time()", "os"),
+            ("local limit = 1 return limt", "nonexistent global variable 'limt'"),
+            ("a = 10", "readonly"),
+            ("return {double = 1.5}", "cannot return a double"),
+            ("#!lua flags=no-writes\nreturn 1", "no-writes"),
             ("syntax error", "user_script"),
             ("1 + 1", "Error compiling script"),
             ("error({err = 'MY error'})", "MY error"),

@@ -26,6 +26,7 @@ pub(in crate::sim::scenario) enum Fault {
     Loss(Shared),
     Duplication(Shared),
     Corruption(Shared),
+    Misrouting(Shared),
     Reordering(Reordering),
     Bandwidth(Bandwidth),
     Clog(Clog),
@@ -349,6 +350,7 @@ pub(in crate::sim::scenario) enum Files {
     #[default]
     Tables,
     Any,
+    Layouts,
 }
 
 #[derive(Deserialize, JsonSchema)]

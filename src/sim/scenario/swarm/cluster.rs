@@ -162,10 +162,12 @@ fn draw_settle(draft: &mut Draft, size: &Size) {
 /// For half of all seeds, randomises about a third of the limits. Small values exercise the code that enforces the
 /// limits.
 fn draw_limits(draft: &mut Draft) {
-    // The default is longer than most worlds, so they would rarely repair an unreadable table.
+    // These defaults are longer than most worlds, which would rarely repair an unreadable table or forget a node.
     draft.set("limits", "read_errors_millis", |draws| {
         percent(draws, 50).then(|| number(log(draws, 0, 1_000)))
     });
+    draft
+        .set("limits", "former_millis", |draws| percent(draws, 25).then(|| number(log(draws, 1_000, 5_000))));
     let is_limited = percent(&mut draft.stream("limits", "any", 0), 50);
     for limit in limits::all().filter(|_| is_limited) {
         if draft.get("storage", limit.name).is_none() {

@@ -3,7 +3,8 @@
 //! A partition stops all mechanisms together, and they all catch up together afterwards. Many states therefore last for
 //! only a few milliseconds: a node that has yet to receive a layout, a transfer in progress, or a hint that a sweep is
 //! about to overtake. A selective fault prolongs such a state for seconds. It also disables fallbacks, such as the
-//! Merkle exchange, that would otherwise hide another mechanism's mistake.
+//! Merkle exchange, that would otherwise hide another mechanism's mistake. Some of these worlds also deliver frames to
+//! the wrong nodes.
 //!
 //! All times in this file are in milliseconds.
 
@@ -37,17 +38,25 @@ pub fn draw(draft: &mut Draft, end: u64, nodes: u64, share: u32) {
     if nodes < 2 || starts.is_empty() || !percent(&mut draft.stream("selective", "any", 0), share) {
         return;
     }
+    let when = |draws: &mut Stream| {
+        let at = (pick(draws, &starts) + draws.below(200)).saturating_sub(150);
+        format!("at = '{at}ms', for = '{}ms'", log(draws, 256, 8_000).min(end - at))
+    };
     for (only, share) in TOPICS {
         let draws = &mut draft.stream("selective", &only.join("+"), 0);
         for _ in 0..if percent(draws, share) { log(draws, 1, 4) } else { 0 } {
-            let at = (pick(draws, &starts) + draws.below(200)).saturating_sub(150);
-            let when = format!("at = '{at}ms', for = '{}ms'", log(draws, 256, 8_000).min(end - at));
+            let when = when(draws);
             let (kind, details) = effect(draws);
             draft.push(
                 "fault",
                 &format!("{kind} = {{ {when}, only = {only:?}{}{details} }}", ends(nodes, draws)),
             );
         }
+    }
+    let draws = &mut draft.stream("selective", "misrouting", 0);
+    for _ in 0..if percent(draws, 40) { log(draws, 1, 4) } else { 0 } {
+        let (when, share) = (when(draws), pick(draws, &[10, 30, 60, 100]));
+        draft.push("fault", &format!("misrouting = {{ {when}, share = '{share}%'{} }}", ends(nodes, draws)));
     }
 }
 

@@ -65,8 +65,20 @@ pub enum Files {
     /// Only tables. A node might not read the damaged part for a long time.
     #[default]
     Tables,
-    /// All files except temporary files and reserved space.
+    /// All files except temporary files, reserved space and the mirror of the layout file.
     Any,
+    /// Both copies of the layout file.
+    Layouts,
+}
+
+impl Files {
+    pub fn name(self) -> &'static str {
+        match self {
+            Files::Tables => "tables",
+            Files::Any => "any",
+            Files::Layouts => "layouts",
+        }
+    }
 }
 
 #[derive(Clone, Debug, Hash)]

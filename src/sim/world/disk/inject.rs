@@ -93,7 +93,10 @@ impl SimDisk {
     fn place(&self, files: Files, stream: &mut Stream) -> Option<(FileName, u64)> {
         let is_meant = |file: &FileName| match files {
             Files::Tables => file.kind == FileKind::Table,
-            Files::Any => !matches!(file.kind, FileKind::Temp | FileKind::Reserve),
+            Files::Any => {
+                !matches!(file.kind, FileKind::Temp | FileKind::Reserve) && *file != FileName::LAYOUT_MIRROR
+            }
+            Files::Layouts => file.kind == FileKind::Layout,
         };
         let sizes = self.names.iter().filter(|(file, _)| is_meant(file));
         let sizes: Vec<(FileName, u64)> =

@@ -37,11 +37,12 @@ pub enum FaultKind {
     Replace,
     Configure,
     Commit,
+    Misrouting,
 }
 
 impl FaultKind {
-    /// The fault kinds that can be generated from the seed: all except restarts, replacements and the actions of an
-    /// operator, which a scenario must declare explicitly.
+    /// The fault kinds that can be generated from the seed: all except restarts, replacements, misrouting and the
+    /// actions of an operator, which a scenario must declare explicitly.
     pub const DRAWN: [FaultKind; 25] = [
         FaultKind::Partition,
         FaultKind::Delay,
@@ -80,6 +81,7 @@ impl FaultKind {
             FaultKind::Reordering => "reordering",
             FaultKind::Bandwidth => "bandwidth",
             FaultKind::Clog => "clog",
+            FaultKind::Misrouting => "misrouting",
             FaultKind::Crash => "crash",
             FaultKind::Pause => "pause",
             FaultKind::Slow => "slow",
@@ -120,6 +122,7 @@ impl FaultKind {
                 | FaultKind::Reordering
                 | FaultKind::Bandwidth
                 | FaultKind::Clog
+                | FaultKind::Misrouting
                 | FaultKind::Swap
         )
     }

@@ -41,11 +41,11 @@ impl World {
             let fate =
                 self.fate(Subject { from, to, kind: kind_of(&send.message) }, self.scratch.frame.len());
             let frame: Arc<[u8]> = self.scratch.frame.as_slice().into();
-            let Fate::Arrives { after, again, garbled } = fate else {
+            let Fate::Arrives { after, again, garbled, astray } = fate else {
                 self.observations.push(Observation::Lost { from, to, frame });
                 continue;
             };
-            let (from, to) = (from as u32, to as u32);
+            let (from, to) = (from as u32, astray.unwrap_or(to) as u32);
             if let Some(again) = again {
                 self.queue.schedule(at + again, Event::Deliver { from, to, sum, frame: frame.clone() });
             }

@@ -219,7 +219,7 @@ impl World {
         self.coverage.note(fact, &self.faults, &self.effects, self.now);
         self.trace.word(fact as u64);
         match fact {
-            Fact::MemberDown | Fact::MemberUp => {
+            Fact::MemberDown | Fact::MemberUp | Fact::NodeForgotten => {
                 self.observations.push(Observation::Believes { host: node });
             }
             Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),

@@ -28,6 +28,8 @@ pub enum LinkFault {
     Bandwidth(u64),
     /// Holds frames back until the fault ends.
     Clog,
+    /// Delivers this fraction of frames to the wrong node, as a stale DNS record would.
+    Misrouting(Ppm),
 }
 
 impl LinkFault {
@@ -40,6 +42,7 @@ impl LinkFault {
             LinkFault::Reordering { .. } => FaultKind::Reordering,
             LinkFault::Bandwidth(_) => FaultKind::Bandwidth,
             LinkFault::Clog => FaultKind::Clog,
+            LinkFault::Misrouting(_) => FaultKind::Misrouting,
         }
     }
 }
@@ -51,6 +54,8 @@ pub struct Passage {
     pub again: bool,
     /// A random number that selects the bits to flip.
     pub garbled: Option<u64>,
+    /// A random number that selects the wrong recipient.
+    pub astray: Option<u64>,
     pub delay: Duration,
     /// The time at which the frame leaves its link's queue.
     pub not_before: Instant,
@@ -106,11 +111,8 @@ impl Disturbance {
             }
             LinkFault::Loss(share) => raise(&mut passage.lost, stream.chance(share)),
             LinkFault::Duplication(share) => raise(&mut passage.again, stream.chance(share)),
-            LinkFault::Corruption(share) => {
-                let (hit, bits) = (stream.chance(share), stream.next());
-                passage.garbled = passage.garbled.or(hit.then_some(bits));
-                hit
-            }
+            LinkFault::Corruption(share) => draw(&mut passage.garbled, share, stream),
+            LinkFault::Misrouting(share) => draw(&mut passage.astray, share, stream),
             LinkFault::Reordering { share, by } => {
                 let (hit, late) = (stream.chance(share), stream.between(Duration::ZERO, by));
                 passage.delay = Duration(passage.delay.0 + if hit { late.0 } else { 0 });
@@ -129,6 +131,13 @@ impl Disturbance {
             }
         }
     }
+}
+
+/// Fills `number` with the probability `share`, unless another fault has already done so.
+fn draw(number: &mut Option<u64>, share: Ppm, stream: &mut Stream) -> bool {
+    let (hit, drawn) = (stream.chance(share), stream.next());
+    *number = number.or(hit.then_some(drawn));
+    hit
 }
 
 fn raise(flag: &mut bool, hit: bool) -> bool {
