@@ -55,8 +55,13 @@ impl Problem {
 
 /// Hides whatever follows a password or a secret in a line, because diagnostics end up in logs. Keeps the length.
 fn masked(line: &str) -> String {
-    let name = ["password", "secret"].iter().filter_map(|name| line.find(name)).min();
-    let value = name.and_then(|name| Some(name + line[name..].find('=')? + 1));
+    let lower = line.to_ascii_lowercase();
+    let name = ["password", "secret", "requirepass"].iter().filter_map(|name| lower.find(name)).min();
+    // The line may be in the syntax of another program.
+    let value = name.and_then(|name| {
+        let end = name + line[name..].find(['=', ':', ' ', '\t'])?;
+        Some(line.len() - line[end..].trim_start_matches(['=', ':', ' ', '\t']).len())
+    });
     let (shown, hidden) = line.split_at(value.unwrap_or(line.len()));
     let hide = |byte: u8| if byte.is_ascii_whitespace() { char::from(byte) } else { '*' };
     shown.chars().chain(hidden.bytes().map(hide)).collect()
@@ -160,5 +165,12 @@ mod tests {
         let report = Problem::at(17..22, "'big' is not a number", "1 to 9").render("node.toml", text);
         assert!(report.contains("node.toml:2:12"), "{report}");
         assert!(report.contains("^^^^^ allowed: 1 to 9"), "{report}");
+    }
+
+    #[test]
+    fn a_password_is_masked_in_any_syntax() {
+        for start in ["password = ", "password: ", "PASSWORD=", "requirepass "] {
+            assert_eq!(masked(&format!("{start}ab=c")), format!("{start}****"));
+        }
     }
 }

@@ -10,6 +10,9 @@ use crate::base::few::Few;
 use crate::base::limits::{ACTORS_MAX, ACTORS_MERGED_MAX};
 use crate::causal::dot::{Actor, Dot, last_before};
 
+/// The highest valid counter. A client can forge a context, so even this counter leaves room for the dots of a request.
+const COUNTER_MAX: u64 = u64::MAX - (1 << 16);
+
 /// The maximum number of entries in a short clock: a regular and a spare actor for each of three replicas.
 pub const SHORT_MAX: usize = 6;
 
@@ -65,7 +68,7 @@ impl Clock {
             && self.entries.windows(2).all(|pair| pair[0].actor < pair[1].actor)
             && self.cloud.windows(2).all(|pair| pair[0] < pair[1])
             && self.cloud.iter().all(|dot| dot.counter.saturating_sub(1) > self.contiguous(dot.actor))
-            && !self.highest_counters().any(|counter| counter == u64::MAX)
+            && !self.highest_counters().any(|counter| counter > COUNTER_MAX)
     }
 
     /// Returns whether the clock has neither entries nor a cloud. An empty clock still covers all writes below the

@@ -7,7 +7,8 @@
 //! coordinator of the next write needs this distinction: to overwrite a value of a convergent type, the coordinator
 //! must have seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is
 //! rejected if it is corrupt or was issued for a different key or cluster. If such a token were accepted, the client's
-//! next write could silently discard writes that the client never saw.
+//! next write could silently discard writes that the client never saw. A cluster is identified only by its name, and
+//! the checksum is no signature, so a coordinator also checks that the clock is plausible.
 //!
 //! A register's token is simply its revision in decimal. It needs no checksum, because a write with the wrong revision
 //! has no effect. The two kinds of token are distinguished by their first character.

@@ -19,6 +19,8 @@ const VALUE_REMEMBERED_MAX: usize = 1 << 10;
 /// The number of generations to remember per peer. The running generation is not always the highest: a peer that has
 /// lost its disk resumes from the generation that gossip reports, and gossip may have missed a short-lived incarnation.
 const GENERATIONS_MAX: usize = 3;
+/// The number of writes per peer that are remembered regardless of their age.
+const RECENT: usize = 1 << 10;
 
 /// The writes most recently forwarded by each peer.
 #[derive(Clone, Debug, Default, Hash)]
@@ -36,6 +38,8 @@ struct Received {
     latest: BTreeMap<OpId, Option<Outcome>>,
     /// The highest operation number evicted from `latest`.
     forgotten: Option<OpId>,
+    /// The highest operation number at the last call of [`Arrivals::trim`].
+    trimmed_at: Option<OpId>,
 }
 
 /// What this node knows about a forwarded write that has just arrived.
@@ -73,6 +77,17 @@ impl Arrivals {
         let gone = self.peers.iter_mut().filter(|(node, _)| is_gone(**node));
         for received in gone.flat_map(|(_, generations)| generations.values_mut()) {
             received.forgotten = keep_last(&mut received.latest, 0).or(received.forgotten);
+        }
+    }
+
+    /// Evicts the writes that predate the previous call, so that only a busy peer occupies much memory. A sender first
+    /// resends a write within a fraction of a second.
+    pub fn trim(&mut self) {
+        for received in self.peers.values_mut().flat_map(BTreeMap::values_mut) {
+            let since =
+                core::mem::replace(&mut received.trimmed_at, received.latest.keys().next_back().copied());
+            let new = received.latest.keys().rev().take_while(|&&op| Some(op) > since).count();
+            received.forgotten = keep_last(&mut received.latest, new.max(RECENT)).or(received.forgotten);
         }
     }
 
@@ -155,6 +170,16 @@ mod tests {
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 4), Arrival::Known);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(10), 4), Arrival::New);
         assert_eq!(arrivals.insert(sender(2, 1), OpId(9), 4), Arrival::Answered(outcome));
+    }
+
+    #[test]
+    fn a_write_that_was_lost_in_a_burst_is_accepted_until_the_second_trim() {
+        let (mut arrivals, max) = (Arrivals::default(), 4 * RECENT);
+        (3..max as u64).for_each(|op| drop(arrivals.insert(sender(1, 1), OpId(op), max)));
+        for (op, expected) in [(1, Arrival::New), (2, Arrival::Known)] {
+            arrivals.trim();
+            assert_eq!(arrivals.insert(sender(1, 1), OpId(op), max), expected);
+        }
     }
 
     proptest! {

@@ -93,6 +93,13 @@ impl DuplicateCheck {
     /// Handles gossip from a process that has this node's identity but a different address. Heartbeats start at zero,
     /// so the process with the higher heartbeat has been running longer.
     pub fn meet(&mut self, gossip: &Gossip, ctx: &mut Context) -> Encounter {
+        if gossip.wants_reply {
+            send(&gossip.sender.card.address, false, ctx);
+        }
+        if !gossip.others.is_empty() {
+            // This is neither a probe nor its answer. An earlier run may have sent it to this address's last tenant.
+            return Encounter::Continue;
+        }
         let (News { card, heartbeat, .. }, own) = (&gossip.sender, ctx.view.own_news());
         let is_younger = (own.heartbeat, &own.card.address) < (*heartbeat, &card.address);
         ctx.fact(Fact::DuplicateMet);
@@ -100,9 +107,7 @@ impl DuplicateCheck {
         // A node whose only seed is its duplicate never hears from a peer, so nothing else would trigger a duplicate
         // check.
         let is_alone = ctx.placement.is_none_or(|placement| placement.layout().members().len() == 1);
-        if gossip.wants_reply {
-            send(&card.address, false, ctx);
-        } else if self.is_asking() || is_younger && is_alone {
+        if !gossip.wants_reply && (self.is_asking() || is_younger && is_alone) {
             return Encounter::Halt;
         }
         if is_younger && card.birth == own.card.birth { Encounter::Rebuild } else { Encounter::Continue }

@@ -15,7 +15,6 @@ use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
-use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::quorum::ballot::Ask;
@@ -123,7 +122,7 @@ fn reset_sweep(is_forced: bool, at: &mut Mechanisms, env: &mut Env) -> bool {
     if !env.disk.responds() || is_forced && at.replica.store.discard_floor(env.disk).is_err() {
         return false;
     }
-    at.repair.sweep = Sweep::new(at.replica.store.floor_series(), env.now.mono);
+    at.repair.sweep.reset(at.replica.store.floor_series(), env.now.mono);
     true
 }
 

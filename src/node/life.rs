@@ -14,44 +14,37 @@ use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::outbox::Halt;
-use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::numbering::OwnLoss;
 
 use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
 use crate::storage::{self, Position};
 
-/// Handles a frame that carries this node's own identity. The sender is either an earlier run of this node or a second
-/// process.
+/// Handles a frame that carries this node's own identity. Only gossip from another address points to a second process.
+/// Any other frame may come from an earlier run, whose generation can even be higher if the disk has been replaced.
 pub fn on_own_frame(
-    from: Sender,
     message: &Message,
     shared: &mut Shared,
     cluster: &mut Cluster,
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), Halt> {
-    let own = shared.identity.generation;
-    match message {
-        Message::Gossip(gossip) | Message::Attested(gossip, _)
-            if gossip.sender.card.address != shared.config.address =>
-        {
-            let encounter =
-                at.duplicates.meet(gossip, &mut shared.context(cluster.view(), cluster.placement(), env));
-            if encounter != Encounter::Continue && own.count < u32::MAX {
-                // This disk lacks writes that the other process acknowledged.
-                begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;
-            }
-            if encounter == Encounter::Halt {
-                // Saving the sender's card ensures that this node repeats the check after a restart.
-                acquaintances::save(&gossip.sender.card, &mut at.replica.store, env.disk);
-                return Err(Halt::Duplicate);
-            }
-            Ok(())
-        }
-        _ if from.generation.count > own.count => Err(Halt::Superseded),
-        _ => Ok(()),
+    let (Message::Gossip(gossip) | Message::Attested(gossip, _)) = message else { return Ok(()) };
+    if gossip.sender.card.address == shared.config.address {
+        return Ok(());
     }
+    let own = shared.identity.generation;
+    let encounter = at.duplicates.meet(gossip, &mut shared.context(cluster.view(), cluster.placement(), env));
+    if encounter != Encounter::Continue && own.count < u32::MAX {
+        // This disk lacks writes that the other process acknowledged.
+        begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;
+    }
+    if encounter == Encounter::Halt {
+        // Saving the sender's card ensures that this node repeats the check after a restart.
+        acquaintances::save(&gossip.sender.card, &mut at.replica.store, env.disk);
+        return Err(Halt::Duplicate);
+    }
+    Ok(())
 }
 
 /// Handles the end of a connection from `node`, whose process has probably exited.
@@ -81,7 +74,16 @@ pub fn on_gossip(
                 begin_after_loss(other.generation, gossip.newest_series(), shared, cluster, at, env)?;
             }
         }
-        None => {}
+        None => {
+            // An accusation can outlast every description of the run that it names, and only a later run refutes it.
+            let accused = gossip.accusations.iter().find(|it| it.accused == shared.identity.node);
+            if let Some(later) = accused.map(|it| it.generation)
+                && later.outdates(shared.identity.generation)
+                && later.count < u32::MAX
+            {
+                begin_after_loss(later, gossip.newest_series(), shared, cluster, at, env)?;
+            }
+        }
     }
     let (from, own) = (sender.node, shared.identity.generation);
     // A stale DNS record can bring this node a mark that was meant for another.
@@ -146,7 +148,7 @@ pub fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut 
     if !cluster.is_wrongly_alone(from.layout) {
         return true;
     }
-    at.repair.sweep = Sweep::new(0, env.now.mono);
+    at.repair.sweep.reset(0, env.now.mono);
     env.disk.responds() && at.replica.store.discard_floor(env.disk).is_ok()
 }
 

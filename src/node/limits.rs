@@ -21,7 +21,7 @@ chosen_limits! {
     /// on. If no such hints remain, it rejects new ones.
     hints_bytes_max: usize = 256 << 20, 0 to u32::MAX;
     /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
-    forwards_remembered: usize = 1_024, 1 to 1 << 16;
+    forwards_remembered: usize = 16_384, 1 to 1 << 16;
     /// Hints that may be in flight, across all targets.
     hints_in_flight: usize = WINDOW_MAX, 1 to WINDOW_MAX;
     /// Expired hints that a node drops per round. The limit keeps steps short.

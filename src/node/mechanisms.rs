@@ -99,7 +99,7 @@ impl Mechanisms {
                 // After a final rejection, the hint has to go, or it would hold up every later sweep.
                 let is_final = ack.is_none() && beside.is_some();
                 ctx.out.facts.extend(is_final.then_some(Fact::HintDropped));
-                let ack = ack.or(is_final.then_some(Ack::OnDisk));
+                let ack = ack.filter(|_| !may_discard(sender, ctx)).or(is_final.then_some(Ack::OnDisk));
                 hints.on_stored(op, from, ack, replica, ctx);
             }
             Message::Stored { op, ack, beside } => {
@@ -157,11 +157,16 @@ impl Mechanisms {
             Timer::Duplicate => self.duplicates.round(&mut self.replica.store, ctx),
             Timer::Rebuild => self.repair.rebuild.round(&mut self.replica, ctx),
             Timer::Exchange => {
+                ctx.arrivals.trim();
                 self.repair.round(&mut self.replica, ctx);
                 self.hints.find(&mut self.replica, ctx);
             }
             Timer::Handoff if self.is_suspended(ctx) => {}
             Timer::Handoff => self.hints.round(&mut self.replica, ctx),
+            // On a nearly full disk, the repair may be waiting for the space that expiry frees.
+            Timer::Expiry
+                if self.repair.table.is_installing(&self.replica)
+                    && !self.replica.store.engine.is_short_of_space() => {}
             Timer::Expiry => {
                 for (op, read) in self.expiry.round(&mut self.replica, ctx) {
                     self.act_alone(op, read, ctx);
@@ -277,9 +282,7 @@ impl Mechanisms {
             replica.numbering.gain();
         }
         ctx.arrivals.evict(|node| before.member(node).is_none() && !ctx.view.usable(node));
-        if let Some(after) = ctx.placement {
-            repair.sweep.leavers.note(before.history(), after.history(), ctx.view);
-        }
+        repair.sweep.leavers.relocate(before.history(), &mut replica.store, ctx);
         coordinator.relocate(replica, ctx);
         repair.rebuild.round(replica, ctx);
     }
@@ -331,6 +334,12 @@ impl Mechanisms {
         coordinator.invariants()?;
         holds(deadlines >= coordinator.len() + hints.open_ops(), "every operation has a deadline")
     }
+}
+
+/// Returns whether `sender` may have yet to learn that it has gained slots. After a restart, it would discard their
+/// data as surplus, so it must not be left with the only copy of a write.
+fn may_discard(sender: Sender, ctx: &Context) -> bool {
+    ctx.placement.is_some_and(|it| it.id().is_newer_than(sender.layout))
 }
 
 /// Returns whether `message` belongs to a quorum operation whose coordinator does not know the current replicas.

@@ -201,7 +201,7 @@ pub enum Rejection {
     ValueLength {
         max: u32,
     },
-    /// The context is corrupt or forged, or belongs to a different key or cluster.
+    /// The context is corrupt, or belongs to a different key or cluster.
     Context,
     /// The key already has the maximum number of siblings. A client must read the key and then write with the returned
     /// context.

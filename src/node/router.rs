@@ -115,7 +115,7 @@ impl Node {
     fn on_peer(&mut self, from: Sender, message: Message, env: &mut Env) {
         if from.node == self.shared.identity.node {
             self.follow(env, |shared, cluster, at, env| {
-                life::on_own_frame(from, &message, shared, cluster, at, env)
+                life::on_own_frame(&message, shared, cluster, at, env)
             });
         } else if self.at.duplicates.is_asking() {
             // The frame is dropped, as if this node had not started yet.

@@ -290,6 +290,11 @@ impl Look<'_> {
             .unwrap_or_default()
     }
 
+    /// Returns the former members whose hints a sweep has to wait for.
+    pub fn awaited_leavers(self) -> Vec<NodeId> {
+        self.at.repair.sweep.leavers.with_hints().collect()
+    }
+
     /// Returns whether this node expects `node` to respond.
     pub fn is_usable(self, node: NodeId) -> bool {
         node == self.shared.identity.node || self.cluster.view().usable(node)

@@ -111,6 +111,11 @@ impl History {
         self.is_forced() && self.newest().is_lost(node)
     }
 
+    /// Returns whether the change in progress admits `node`.
+    pub fn is_joining(&self, node: NodeId) -> bool {
+        self.newest().member(node).is_some() && self.0[0].member(node).is_none()
+    }
+
     /// Returns whether a forced layout has skipped `version`.
     fn skips(&self, version: u32) -> bool {
         let (newest, oldest) = self.versions();

@@ -45,6 +45,7 @@ use crate::sim::scenario::expectation::Expect;
 use crate::sim::scenario::heal::HealPlan;
 use crate::sim::scenario::rates::Rate;
 use crate::sim::scenario::verdict::Verdict;
+use crate::sim::world::addresses::Addressing;
 use crate::sim::world::clock::ClockPlan;
 use crate::sim::world::fault::{Action, Fault, FaultKind};
 use crate::sim::world::host::DiskPlan;
@@ -86,6 +87,9 @@ pub struct Scenario {
     pub nodes: Vec<Config>,
     /// The number of founding nodes. The first `founders` nodes are up when the run starts and form the cluster.
     pub founders: usize,
+    /// `None` if frames find their recipients by ID.
+    pub addressing: Option<Addressing>,
+    pub random_ids: bool,
     /// The length of the phase in which clients send requests and faults occur.
     pub duration: Duration,
     /// The maximum time that the cluster may take to recover after the clients have stopped and all faults have ended.

@@ -8,6 +8,7 @@
 //! reads their state. It does not depend on the judge. Any information that would be lost before the judge could read
 //! it is recorded as an [`Observation`].
 
+pub mod addresses;
 pub mod clock;
 pub mod coverage;
 pub mod disk;
@@ -44,6 +45,7 @@ use crate::node::fact::Fact;
 use crate::node::outbox::Outbox;
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::draw::{self, Drawn};
+use crate::sim::world::addresses::Addresses;
 use crate::sim::world::coverage::Coverage;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::event::Event;
@@ -86,6 +88,8 @@ pub struct World {
     queue: Queue<Event>,
     pub(super) hosts: Vec<Host>,
     pub(super) network: Network,
+    /// `None` if frames find their recipients by ID.
+    addresses: Option<Addresses>,
     timing: Timing,
     pub(super) clients: Vec<Client>,
     pub(super) lister: Lister,
@@ -161,22 +165,29 @@ impl Hash for Scratch {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
+fn all_clients(scenario: &Scenario, seed: u64) -> Vec<Client> {
+    let mut clients = Vec::new();
+    for (group, plan) in scenario.clients.iter().enumerate() {
+        for place in 0..plan.count {
+            clients.push(Client::new(clients.len() as u32, group, place, plan, seed));
+        }
+    }
+    clients
+}
+
 impl World {
     /// Creates the world for a scenario at time zero. No node has started yet.
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> World {
         let nodes = scenario.nodes.len();
         let host = |(number, config)| {
-            Host::new(config, scenario.disk, scenario.step, &scenario.clocks, seed, number)
+            let host = Host::new(config, scenario.disk, scenario.step, &scenario.clocks, seed, number);
+            if scenario.random_ids { host.with_random_ids(seed) } else { host }
         };
         let hosts = (1..).zip(scenario.nodes.iter().cloned()).map(host).collect();
         let draw::Plan { faults, drawn } = draw::plan(&scenario, seed);
         let network = Network::new(scenario.network, nodes, seed);
-        let mut clients = Vec::new();
-        for (group, plan) in scenario.clients.iter().enumerate() {
-            for place in 0..plan.count {
-                clients.push(Client::new(clients.len() as u32, group, place, plan, seed));
-            }
-        }
+        let names = scenario.nodes.iter().map(|node| node.address.clone());
+        let mut clients = all_clients(&scenario, seed);
         let mut queue = Queue::default();
         // Nodes that are neither founders nor spares start later, at the times specified in the scenario.
         let starts = |node: usize| node < scenario.founders || scenario.nodes[node].join == Join::Spare;
@@ -203,6 +214,7 @@ impl World {
             queue,
             hosts,
             network,
+            addresses: scenario.addressing.map(|_| Addresses::new(names)),
             timing: scenario.timing.clone(),
             clients,
             lister: Lister::default(),
@@ -336,7 +348,7 @@ impl World {
 
     /// Returns whether a node with a new identity has replaced `node` on its host.
     pub fn is_replaced(&self, node: NodeId) -> bool {
-        host_of(node).and_then(|host| self.hosts.get(host)).is_some_and(|host| node < host.id())
+        host_of(node).and_then(|host| self.hosts.get(host)).is_some_and(|host| node != host.id())
     }
 
     /// Returns a mutable reference to a host, so that tests can tamper with it.
@@ -430,7 +442,7 @@ impl World {
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
             swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
-            lister, scratch: _, has_new_clients: _,
+            lister, addresses, scratch: _, has_new_clients: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts
@@ -438,8 +450,9 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 23] = [
+        let named: [(&str, &dyn Part); 24] = [
             ("network", network),
+            ("addresses", addresses),
             ("timing", timing),
             ("history", history),
             ("lister", lister),

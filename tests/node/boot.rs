@@ -1,6 +1,6 @@
 //! Tests for node startup: data directory checks, and restarts with an intact, empty or full disk.
 
-use kvsim::base::id::{Address, ClusterId, Generation, NodeId};
+use kvsim::base::id::{Address, ClusterId, NodeId};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
@@ -10,10 +10,8 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
-use kvsim::node::outbox::Halt;
 use kvsim::node::request::{Command, Outcome, Rejection, Request};
 use kvsim::node::status::Reachability;
-use kvsim::node::wire::Sender;
 use kvsim::ring::strong::StrongPrefixes;
 use kvsim::sim::world::disk::SimDisk;
 
@@ -202,16 +200,6 @@ fn a_frame_from_a_stale_generation_is_rejected() {
     let message = Message::LayoutWanted;
     table.step(2, kvsim::node::input::Input::Peer { from: old, message });
     assert_eq!(table.count(Fact::StaleFrame), before + 1);
-}
-
-/// A second process is started from a copy of a node's data directory, so the two processes share an identity. The
-/// older process halts.
-#[test]
-fn a_node_halts_when_a_newer_process_uses_its_identity() {
-    let mut table = Table::new(3);
-    let newer = Sender { generation: Generation::nth(9), ..table.nodes[&1].sender() };
-    table.step(1, kvsim::node::input::Input::Peer { from: newer, message: Message::LayoutWanted });
-    assert_eq!(table.halts[&1], Halt::Superseded);
 }
 
 /// A cluster's founder has lost its disk. It learns that a layout exists but cannot fetch it yet. If the founder

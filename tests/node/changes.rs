@@ -97,6 +97,7 @@ fn a_join_can_be_aborted_after_the_new_nodes_have_died() {
     table.advance(A_WHILE);
     assert_eq!((table.members(1), table.nodes[&2].look().abort()), (Some(vec![1, 2, 3]), None));
     assert!(keys.iter().all(|key| table.get(1, key).0 == ["v"]));
+    assert_eq!(table.nodes[&1].look().awaited_leavers(), [4, 5].map(NodeId), "they may have hints");
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
+use kvsim::node::message::Message;
 use kvsim::node::outbox::Halt;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::sim::world::disk::SimDisk;
@@ -106,4 +108,27 @@ fn a_duplicate_halts_if_the_original_is_its_only_seed() {
     table.boot(Config { address: own, seeds: vec![seed], ..table::config(3, 3) }).expect("a new node starts");
     table.advance(LONG);
     assert_eq!(table.halts, [(4, Halt::Duplicate)].into());
+}
+
+/// No probe can find a second process with the same address, but the peers keep reporting its generations.
+#[test]
+fn a_node_halts_if_it_is_outdated_again_and_again() {
+    let mut table = Table::new(3);
+    let (from, mut gossip) = loop {
+        table.now += Duration::from_millis(100);
+        table.step(1, Input::Wake);
+        if let Some((.., from, Message::Gossip(gossip) | Message::Attested(gossip, _))) =
+            table.wire.pop_front()
+        {
+            break (from, gossip);
+        }
+    };
+    gossip.others.retain(|news| news.card.node.0 == 3);
+    let reports = (1..100).find(|_| {
+        gossip.others[0].card.generation.count = table.nodes[&3].sender().generation.count + 1;
+        table.step(3, Input::Peer { from, message: Message::Gossip(gossip.clone()) });
+        !table.halts.is_empty()
+    });
+    assert!(reports > Some(1));
+    assert_eq!(table.halts, [(3, Halt::Superseded)].into());
 }

@@ -1,5 +1,6 @@
 //! Multi-node tests on a zero-latency network. Each test controls every frame, sync and timer.
 
+mod addresses;
 mod boot;
 mod bounds;
 mod changes;

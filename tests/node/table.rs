@@ -33,7 +33,7 @@ pub struct Table {
     pub disks: BTreeMap<u64, SimDisk>,
     boots: u64,
     /// In-flight frames, each with the node numbers of its sender and receiver.
-    wire: VecDeque<(u64, u64, Sender, Message)>,
+    pub wire: VecDeque<(u64, u64, Sender, Message)>,
     /// The address that each node most recently learned for each peer.
     addresses: BTreeMap<(u64, NodeId), u64>,
     /// Nodes whose frames advertise the previous format version.

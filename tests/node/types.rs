@@ -427,3 +427,18 @@ fn a_delete_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_ackno
     table.deliver();
     assert_eq!(leaf(&mut table, replicas[1], "set"), None);
 }
+
+#[test]
+fn a_full_hash_of_counters_keeps_counting_without_its_first_replica() {
+    let mut table = Table::new(3);
+    let (replicas, _) = table.replicas("hits");
+    let counts = |table: &mut Table, field: usize| {
+        let outcome =
+            table.request(replicas[1], edit("hits", Some(&format!("{field:1000}")), Update::Count(1)));
+        matches!(outcome, Some(Outcome::Written { .. }))
+    };
+    let fields = (0..).take_while(|&field| counts(&mut table, field)).count();
+    table.crash(replicas[0]);
+    table.advance(Duration::from_secs(20));
+    assert!((0..3).all(|field| counts(&mut table, field)) && !counts(&mut table, fields));
+}

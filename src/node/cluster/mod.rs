@@ -234,9 +234,7 @@ impl Cluster {
         let members = history.newest();
         let is_in_touch = 2 * self.view.silent().filter(|&node| members.member(node).is_some()).count()
             < members.members().len();
-        for node in
-            self.departed.round(absent.filter(|_| is_in_touch), self.view.keepers(), patience, env.now.mono)
-        {
+        for node in self.departed.round(absent.filter(|_| is_in_touch), patience, env.now.mono) {
             let changes = self.view.forget(node);
             self.note_changes(&changes, env.out);
             self.links.clear(node);

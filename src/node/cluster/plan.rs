@@ -71,7 +71,7 @@ impl Orders {
     pub fn abort(history: &History, usable: impl Fn(NodeId) -> bool) -> Orders {
         let (oldest, newest) = (&history.layouts()[0], history.newest());
         // Until the change ends, every write also needs a quorum of the old replicas, so a joining node has no write to
-        // itself.
+        // itself, apart from hints. The sweep waits for those.
         let leave = |node| (node, if usable(node) { Order::Leave } else { Order::ForceLeave });
         let joined = newest.nodes().filter(|&node| oldest.member(node).is_none()).map(leave);
         let left =
@@ -173,7 +173,7 @@ pub fn next(
     let mut lost = given_up(me, &orders, placement, view, is_silent);
     if lost.is_empty() && history.is_crowded() {
         (n, updates) = (current.n, false);
-        orders.retain(|&node, order| !order.leaves() && is_ready(node) && takes_over(node, current, view));
+        orders.retain(|&node, order| !order.leaves() && is_ready(node) && takes_over(node, placement, view));
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
     // A new change waits for any ongoing change to complete, unless an operator ordered it or it replaces a member that
@@ -201,10 +201,13 @@ pub fn next(
         } else if is_ordered || is_automatic && standing.join != Join::Manual {
             // The newcomer may be running at the address of a member that this node has not heard of yet.
             let is_welcome = standing.join != Join::Spare && !view.has_unheard() && fits(card, &members);
-            match members.iter_mut().find(|member| member.node != me && has_address(member, card, &known)) {
+            let is_clear = tenants(card, placement, &known) <= 1;
+            let is_replaced =
+                |member: &Member| is_clear && member.node != me && has_address(member, card, &known);
+            match members.iter_mut().find(|member| is_replaced(member)) {
                 Some(member) if only_replaces && usable(member.node) => {}
-                Some(_) if !is_ordered && may_have_moved(card, view) => {}
-                None if only_replaces || !is_ordered && !is_welcome => {}
+                Some(member) if !is_ordered && may_have_moved(card, member.node, view) => {}
+                None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
                 Some(member) => {
                     lost.push(member.node);
                     *member = in_seat_of(member, card);
@@ -214,13 +217,12 @@ pub fn next(
         }
     }
     members.sort_by_key(|member| member.node);
-    let admits = |new: &Card| orders.contains_key(&new.node) || is_automatic && may_succeed(new, view);
-    lost.extend(succeeded(&members, placement, &known, |new| is_ready(new.node) && admits(new)));
-    if members == current.members() && n == current.n && lost.is_empty() {
-        return None;
-    }
+    let admits =
+        |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
+    lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
+    let is_new = members != current.members() || n != current.n || !lost.is_empty();
     update_hosts(&mut members, known.iter().map(|(card, _)| *card));
-    successor(placement, n, members, lost, is_ordered)
+    is_new.then(|| successor(placement, n, members, lost, is_ordered))?
 }
 
 /// Returns the next layout, or `None` if it would needlessly reduce the number of copies. A mistake in the `host`
@@ -247,22 +249,30 @@ fn fits(card: &Card, members: &[Member]) -> bool {
 }
 
 /// Returns whether a node at a leaver's address proves, without an operator's order, that the leaver's disk is lost.
-fn may_succeed(card: &Card, view: &ClusterView) -> bool {
+fn may_succeed(card: &Card, leaver: NodeId, view: &ClusterView) -> bool {
     let standing = view.standing(card.node);
-    standing.join != Join::Manual && !standing.has_old_data && !may_have_moved(card, view)
+    standing.join != Join::Manual && !standing.has_old_data && !may_have_moved(card, leaver, view)
 }
 
-/// Returns whether a node is a spare that has run before. If it has a member's address, that does not prove that the
-/// member has lost its disk: the addresses may simply have been reassigned.
-fn may_have_moved(card: &Card, view: &ClusterView) -> bool {
-    view.standing(card.node).join == Join::Spare && card.generation.count > 1
+/// Returns whether a spare may have the address of `member` merely because addresses have been reassigned: either the
+/// spare has run before, or the member still responds and it is the spare that has just stopped.
+fn may_have_moved(card: &Card, member: NodeId, view: &ClusterView) -> bool {
+    view.standing(card.node).join == Join::Spare && (card.generation.count > 1 || view.usable(member))
+}
+
+/// Counts the nodes with data that were last seen at the address in `card`. If there are several, only an operator
+/// knows which of them a new node replaces.
+pub fn tenants(card: &Card, placement: &Placement, known: &[(&Card, bool)]) -> usize {
+    let has_data = |node| placement.member(node).is_some() && !placement.layout().is_lost(node);
+    known.iter().filter(|(other, _)| other.address == card.address && has_data(other.node)).count()
 }
 
 /// Returns whether `node` is running at the address of a member that is down.
-fn takes_over(node: NodeId, layout: &Layout, view: &ClusterView) -> bool {
+fn takes_over(node: NodeId, placement: &Placement, view: &ClusterView) -> bool {
     let known = view.members();
     let Some((card, _)) = known.iter().find(|(card, _)| card.node == node) else { return false };
-    layout.members().iter().any(|member| view.is_down(member.node) && has_address(member, card, &known))
+    let is_replaced = |member: &Member| view.is_down(member.node) && has_address(member, card, &known);
+    tenants(card, placement, &known) == 1 && placement.layout().members().iter().any(is_replaced)
 }
 
 /// Gives the seats that this change vacates to the nodes that it admits. A node with its predecessor's zone and
@@ -292,7 +302,7 @@ fn succeeded<'a>(
     members: &'a [Member],
     placement: &'a Placement,
     known: &'a [(&Card, bool)],
-    is_successor: impl Fn(&Card) -> bool + 'a,
+    is_successor: impl Fn(&Card, NodeId) -> bool + 'a,
 ) -> impl Iterator<Item = NodeId> + 'a {
     let cards = || known.iter().map(|(card, _)| *card);
     let departs = move |old: &&Card| {
@@ -301,7 +311,10 @@ fn succeeded<'a>(
             && !placement.layout().is_lost(old.node)
     };
     let succeeds = move |new: &Card, old: &Card| {
-        new.address == old.address && placement.member(new.node).is_none() && is_successor(new)
+        new.address == old.address
+            && placement.member(new.node).is_none()
+            && tenants(new, placement, known) == 1
+            && is_successor(new, old.node)
     };
     cards().filter(departs).filter(move |old| cards().any(|new| succeeds(new, old))).map(|old| old.node)
 }

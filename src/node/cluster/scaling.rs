@@ -13,7 +13,7 @@ use crate::member::load::{ClusterLoad, Trend, ZoneLoad, wanted_with};
 use crate::member::meter::LoadMeter;
 use crate::member::notices::{Notices, Terms};
 use crate::member::view::ClusterView;
-use crate::node::cluster::plan::{Order, Orders};
+use crate::node::cluster::plan::{Order, Orders, tenants};
 use crate::node::config::Config;
 use crate::node::fact::Fact;
 use crate::node::input::Env;
@@ -247,7 +247,13 @@ fn idle_spares<'a>(placement: &Placement, view: &'a ClusterView) -> Vec<&'a Card
             // A spare that cannot store the layout must not keep the others waiting.
             && standing.whole == placement.id()
     };
-    view.members().into_iter().map(|(card, _)| card).filter(is_idle).collect()
+    let known = view.members();
+    // An order to admit a spare at a member's address would abandon that member's data.
+    known
+        .iter()
+        .map(|(card, _)| *card)
+        .filter(|card| is_idle(card) && tenants(card, placement, &known) == 0)
+        .collect()
 }
 
 fn terms(config: &Config, now: WallTime) -> Terms {

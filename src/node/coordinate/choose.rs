@@ -37,6 +37,10 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
     });
     ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let &nearest = usable.first()?;
+    // Even a replica that has been silent is more promising than one that has just said that it lacks the data.
+    usable.retain(|&mut node| {
+        node == nearest || !(tried.contains(&node) && route.placement.gains(node, route.slot))
+    });
     let responding = usable.iter().copied().find(|&node| ctx.responds(node)).unwrap_or(nearest);
     let chosen = first_without_doubt(&usable, key, ctx).unwrap_or(responding);
     ctx.out.facts.extend((chosen != nearest).then_some(Fact::SilentAvoided));

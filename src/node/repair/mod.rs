@@ -119,7 +119,7 @@ impl Repair {
     pub fn leave_cluster(&mut self, now: Instant) {
         self.table.abandon();
         self.surplus = SurplusRemoval::default();
-        self.sweep = Sweep::new(0, now);
+        self.sweep.reset(0, now);
     }
 
     /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is

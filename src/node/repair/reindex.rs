@@ -47,6 +47,10 @@ impl Reindex {
         {
             self.next = Some(Vec::new());
             self.record(store, disk);
+        } else if may_have_promises(store, disk) {
+            // The repair may drop a register, and then only a sweep can remove its promise.
+            self.next = self.next.take().into_iter().chain([keyspace::promises_range().0]).min();
+            self.record(store, disk);
         }
     }
 
@@ -72,6 +76,15 @@ impl Reindex {
             ctx.fact(Fact::IndexesRebuilt);
         }
     }
+}
+
+fn may_have_promises(store: &mut Store, disk: &mut dyn Disk) -> bool {
+    let ((from, to), mut found) = (keyspace::promises_range(), false);
+    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, _| {
+        found = true;
+        false
+    });
+    found || scanned.is_err()
 }
 
 /// A key that belongs in at least one index.

@@ -160,6 +160,13 @@ impl TableRepair {
         self.task = None;
     }
 
+    /// Returns whether the repair may have indexed keys that are not readable yet, so that their entries look stale.
+    pub fn is_installing(&self, replica: &Replica) -> bool {
+        let engine = &replica.store.engine;
+        engine.is_damaged()
+            && (engine.is_rewriting() || self.task.as_ref().is_some_and(|job| job.fenced.is_some()))
+    }
+
     /// Returns the tag of the repair in progress.
     pub fn tag(&self) -> Option<OpId> {
         self.task.as_ref().map(|job| job.tag)

@@ -121,6 +121,11 @@ impl Sweep {
         }
     }
 
+    /// Starts over from `floor`, but keeps waiting for the same leavers.
+    pub fn reset(&mut self, floor: u32, now: Instant) {
+        *self = Sweep { leavers: core::mem::take(&mut self.leavers), ..Sweep::new(floor, now) };
+    }
+
     pub fn wait(&self) -> SweepWait {
         self.wait
     }
@@ -201,6 +206,7 @@ impl Sweep {
             return;
         }
         self.note_wait(ctx);
+        self.leavers.round(&mut replica.store, ctx);
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
             return;
         };
@@ -363,7 +369,7 @@ fn participants(
     let is_alone = placement.layout().members().len() == 1;
     let others = view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
     let others = others.filter(move |&node| !is_alone || view.usable(node));
-    placement.layout().nodes().chain(others).chain(leavers.with_hints(view))
+    placement.layout().nodes().chain(others).chain(leavers.with_hints())
 }
 
 /// Returns the sorted IDs of the nodes that hold up the sweep of the newest series: those in the earliest stage, and

@@ -61,6 +61,9 @@ pub const RUNS: &[u8] = &[NOTE, b'r', b'u', b'n', b's'];
 /// The engine key of the note recording that the indexes have to be [rebuilt](crate::node::repair::reindex).
 pub const REINDEX: &[u8] = &[NOTE, b'i', b'n', b'd', b'e', b'x'];
 
+/// The engine key of the note listing the [leavers](crate::node::repair::leavers).
+pub const LEAVERS: &[u8] = &[NOTE, b'l', b'e', b'f', b't'];
+
 /// The key prefixes of the two journals that hold the [Merkle trees](crate::node::replica::saved_trees).
 pub const TREES: [&[u8]; 2] = [&[NOTE, b't', 0], &[NOTE, b't', 1]];
 

@@ -13,6 +13,7 @@ mod open;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -57,11 +58,18 @@ pub struct RealDisk {
     ahead: ReadAhead,
 }
 
+/// Creates a directory that only its owner and its group can read, because the files in it need no password. An
+/// existing directory keeps its mode.
+pub fn create_private(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::DirBuilder::new().recursive(true).mode(0o750).create(path)
+}
+
 impl RealDisk {
     /// Opens the directory at `path`, creating it if necessary. Fails with [`ErrorKind::ResourceBusy`] if another
     /// process has the directory open.
     pub fn open(path: &Path) -> io::Result<RealDisk> {
-        fs::create_dir_all(path)?;
+        create_private(path)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK))?;
         match lock.try_lock() {
             Ok(()) => {}

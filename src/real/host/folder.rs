@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::vec::Vec;
 
 use crate::disk::FileName;
-use crate::real::host::disk::{LOCK, RealDisk};
+use crate::real::host::disk::{LOCK, RealDisk, create_private};
 
 /// The entries that a data directory may contain in addition to the node's own files: the lock file and `lost+found`.
 /// (A data directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
@@ -140,7 +140,11 @@ fn create(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists()).collect();
     for at in missing.into_iter().rev() {
-        fs::create_dir(at)?;
+        if at == path {
+            create_private(at)?;
+        } else {
+            fs::create_dir(at)?;
+        }
         let above = at.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
         File::open(above)?.sync_all()?;
     }
@@ -163,6 +167,8 @@ mod tests {
     fn only_one_process_at_a_time_can_open_a_directory() {
         let path = scratch("one-owner").join("deep/down");
         let first = open(&path).expect("the directory is new");
+        let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("it exists"));
+        assert_eq!(mode & 0o007, 0, "other users must not read the data");
         assert!(matches!(open(&path), Err(FolderError::Busy { .. })));
         assert!(is_in_use(&path).expect("the lock is readable"));
         drop(first);

@@ -122,7 +122,8 @@ pub fn log_layout(look: Look) {
     );
     if look.has_left() && look.config().join != Join::Spare {
         warn!(
-            "this node has been removed from the cluster: stop it once `kvnode cluster status` shows no change"
+            "this node has been removed from the cluster: stop it once `kvnode cluster status` shows no change \
+             and no hints on it"
         );
     }
 }

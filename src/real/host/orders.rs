@@ -76,11 +76,17 @@ fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> 
     let fits = |member: &&MemberStatus| {
         (member.slots.is_some() == order.leaves(), member.is_awaited == order.leaves())
     };
-    let Some(found) = named.max_by_key(fits) else {
+    let Some(found) = named.clone().max_by_key(fits) else {
         return Err(format!(
             "ERR unknown node {name}: give its ID or its peer address, as listed by `kvnode cluster status`"
         ));
     };
+    let is_candidate = |it: &&MemberStatus| order.leaves() && (it.slots.is_some() || it.is_awaited);
+    let rivals: Vec<NodeId> =
+        named.filter(|it| is_candidate(it) && fits(it) == fits(&found)).map(|it| it.node).collect();
+    if rivals.len() > 1 {
+        return Err(format!("ERR several members have used {name}: give one of the IDs {}", spaced(&rivals)));
+    }
     match (order, found.slots) {
         (Order::Join, Some(_)) => Err(format!("ERR {name} is already a member")),
         (Order::ForceLeave, None) if found.is_awaited => Ok(found.node),

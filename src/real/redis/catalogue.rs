@@ -13,6 +13,8 @@ use crate::real::redis::spec::{Likeness, Spec};
 use crate::real::redis::table;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
+const NAMES_MAX: usize = 512;
+
 /// Returns the reply to `COMMAND`. Cluster clients use this reply to locate the keys in a command's arguments.
 pub fn command(words: &[&[u8]]) -> Result<Value, String> {
     let Some((verb, words)) = words.split_first() else {
@@ -20,6 +22,10 @@ pub fn command(words: &[&[u8]]) -> Result<Value, String> {
     };
     match upper(verb).as_str() {
         "COUNT" if words.is_empty() => Ok(Value::Integer(table::all().count() as i64)),
+        // A row is far longer than a name, so repeated names could exhaust memory.
+        "INFO" | "DOCS" if words.len() > NAMES_MAX => {
+            Err(format!("ERR ask for at most {NAMES_MAX} commands, or name none to get all"))
+        }
         "INFO" if words.is_empty() => command(&[]),
         "INFO" => Ok(Value::Array(words.iter().map(|word| find(word).map_or(Value::Null, row)).collect())),
         "DOCS" => {
@@ -144,4 +150,15 @@ fn about(word: &[u8]) -> Result<String, String> {
         Likeness::Differs(how) => format!("{name} differs from Redis. {how}"),
         Likeness::Own(arguments, purpose) => format!("{}: {purpose}", spec.usage(arguments)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_names_cannot_inflate_a_reply_without_bound() {
+        let docs = |count| command(&[&[&b"DOCS"[..]][..], &[&b"GET"[..]].repeat(count)].concat());
+        assert!(docs(table::all().count()).is_ok() && docs(NAMES_MAX + 1).is_err());
+    }
 }

@@ -3,10 +3,13 @@
 use std::format;
 use std::string::String;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::spawn_blocking;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
@@ -35,6 +38,11 @@ const TOGETHER: usize = 64;
 const READ_MAX: usize = 128 << 20;
 /// The size of a read outcome in memory, in bytes, excluding its values.
 const OUTCOME: usize = 256;
+/// The total running time after which a command or a transaction starts no more scripts. It holds locks meanwhile.
+const SCRIPTS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Limits the scripts that a process runs at once, because each needs a thread and megabytes of memory.
+static SCRIPTS: Semaphore = Semaphore::const_new(8);
 
 /// A connection's handle to the node. Each request uses the command's options, falling back to the connection's.
 #[derive(Clone, Debug)]
@@ -49,12 +57,14 @@ pub struct Handle {
     read: Arc<AtomicUsize>,
     /// Whether any of the command's writes may have been applied.
     written: Arc<AtomicBool>,
+    /// The total running time of the command's scripts, in microseconds.
+    scripted: Arc<AtomicU64>,
 }
 
 impl Handle {
     pub fn new(server: Server, user: Arc<User>, defaults: Options) -> Handle {
-        let (options, read, written) = Default::default();
-        Handle { server, user, defaults, options, read, written }
+        let (options, read, written, scripted) = Default::default();
+        Handle { server, user, defaults, options, read, written, scripted }
     }
 
     /// Returns a handle for a command with the given `options`.
@@ -69,6 +79,28 @@ impl Handle {
             true => format!("UNKNOWN the command may have been applied in part; for the rest: {error}"),
             false => error,
         }
+    }
+
+    /// Runs a script on a separate thread, so that the node can keep serving other clients.
+    pub async fn run_script<T: Send + 'static>(
+        &self,
+        script: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        if Duration::from_micros(self.scripted.load(Ordering::Relaxed)) >= SCRIPTS_TIME_MAX {
+            return Err(format!(
+                "ERR the scripts of one request may run for {SCRIPTS_TIME_MAX:?} in total: split it up"
+            ));
+        }
+        let permit = tokio::time::timeout(SCRIPTS_TIME_MAX, SCRIPTS.acquire()).await;
+        let permit = permit.map_err(|_| "OVERLOADED too many slow scripts are running: try again later")?;
+        let scripted = self.scripted.clone();
+        let run = move || {
+            let (_permit, began) = (permit, Instant::now());
+            let result = script();
+            scripted.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+            result
+        };
+        spawn_blocking(run).await.map_err(|_| "ERR the script crashed")?
     }
 
     /// Returns the ID of each member in the process, along with a handle that routes all requests to that member.

@@ -84,7 +84,11 @@ pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool
             "WARNING: data was moving between nodes, so do not use this backup to restore a whole cluster"
                 .into()
         }
-        false if !is_backup => "Start the node to complete the restore".into(),
+        false if !is_backup => {
+            "Start the node to complete the restore. If other nodes have lost their data too, stop and restore them \
+             all before you start any"
+                .into()
+        }
         false => {
             format!("To restore a whole cluster, pass `--layout {layout}` to `kvnode restore` on every node")
         }

@@ -232,8 +232,15 @@ fn successors(members: &[Value]) -> String {
     let newcomers =
         members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null() && it["old_data"] != true);
     let advice = newcomers.filter_map(|new| {
-        let old = members.iter().find(|old| old["address"] == new["address"] && !old["slots"].is_null())?;
-        let (old, new) = (text(&old["node"]), text(&new["node"]));
+        let mut tenants =
+            members.iter().filter(|old| old["address"] == new["address"] && !old["slots"].is_null());
+        let (old, new) = (text(&tenants.next()?["node"]), text(&new["node"]));
+        if tenants.next().is_some() {
+            return Some(format!(
+                "Several members have used the address of {new}. Name the one that it replaces:\n    \
+                 kvnode cluster commit --add {new} --remove ID\n"
+            ));
+        }
         Some(format!(
             "{new} has the address of {old}. If it does not take that member's place by itself, run\n    \
              kvnode cluster add {new}\n"

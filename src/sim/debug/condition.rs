@@ -52,7 +52,9 @@ pub fn node(world: &World, name: &str) -> Result<usize, String> {
     let nodes = world.hosts().len();
     number
         .and_then(|number| {
-            host_of(NodeId(number)).filter(|&host| host < nodes && number <= world.hosts()[host].id().0)
+            host_of(NodeId(number)).filter(|&host| {
+                host < nodes && (world.scenario().random_ids || number <= world.hosts()[host].id().0)
+            })
         })
         .ok_or_else(|| format!("{name} is not a node: expected a name from n1 to n{nodes}"))
 }

@@ -3,6 +3,7 @@
 use std::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::member::gossip::Join;
 use crate::node::cluster::plan::{Order, Orders, is_awaited};
 use crate::ring::placement::Placement;
 use crate::sim::judge::ghost;
@@ -28,7 +29,7 @@ pub fn act(world: &mut World, index: usize) {
         Action::Leave { node } => change(world, index, Some(node), None),
         Action::Commit { .. } if world.have_faults_ended() => complete_commits(world, index),
         Action::Commit { node, .. } => commit(world, index, node),
-        Action::Replace { .. } if world.scenario().forces_takeovers() => force_takeover(world, index),
+        Action::Replace { node, .. } => follow_replacement(world, index, node),
         Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
             change(world, index, None, Some(n));
         }
@@ -111,10 +112,38 @@ fn complete_commits(world: &mut World, index: usize) {
     }
 }
 
+/// Helps the cluster with the replacements that it cannot complete by itself. Repeats until the run ends.
+fn follow_replacement(world: &mut World, index: usize, host: usize) {
+    let (is_spare, forces) =
+        (world.hosts()[host].config().join == Join::Spare, world.scenario().forces_takeovers());
+    if is_spare || forces {
+        world.repeat_order(index);
+    }
+    if is_spare && world.have_faults_ended() {
+        remove_predecessors(world, host);
+    }
+    if forces {
+        force_takeover(world);
+    }
+}
+
+/// Removes the former nodes of `host` if its spare has restarted, because such a spare never takes a member's place.
+fn remove_predecessors(world: &mut World, host: usize) {
+    let has_restarted = world.hosts()[host].sender.is_some_and(|sender| sender.generation.count > 1);
+    let Some(newest) = ghost::newest_placement(world).filter(|_| has_restarted) else { return };
+    let is_stuck = |&node: &NodeId| {
+        host_of(node) == Some(host) && world.is_replaced(node) && !newest.layout().is_lost(node)
+    };
+    let can_decide = |node: &Core| node.placement() == Some(newest) && node.force().is_none();
+    let by = members(world).find(|&by| world.hosts()[by].node.as_ref().is_some_and(can_decide));
+    if let Some((by, node)) = by.zip(newest.history().nodes().into_iter().find(is_stuck)) {
+        world.give_order(by, Orders::of(node, Order::ForceLeave));
+    }
+}
+
 /// Forces a layout as soon as a member reports that the majority is lost and that only replaced nodes are missing.
 /// These nodes cannot return, and the budget has verified that they took no acknowledged write with them.
-fn force_takeover(world: &mut World, index: usize) {
-    world.repeat_order(index);
+fn force_takeover(world: &mut World) {
     let newest = ghost::newest_placement(world);
     let forced = members(world).find_map(|by| {
         let node = world.hosts()[by].node.as_ref().filter(|node| node.placement() == newest)?;

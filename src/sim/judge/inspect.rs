@@ -1,6 +1,8 @@
 //! [`Inspect`]: the interface through which the judge, the operator and the reports read a running node. The world
 //! cannot use it.
 
+use std::vec::Vec;
+
 use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
@@ -128,6 +130,10 @@ pub trait Inspect {
     fn force(&self) -> Option<Orders> {
         let gone = self.node().look().missing_majority();
         (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
+    }
+
+    fn awaited_leavers(&self) -> Vec<NodeId> {
+        self.node().look().awaited_leavers()
     }
 
     /// Returns whether this node's newest layout lists the node.

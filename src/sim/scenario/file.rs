@@ -17,6 +17,7 @@ use super::text::{As, Hash64, Spans};
 use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::quorum::tally::Level;
+use crate::sim::world::addresses::Addressing;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\" or \"all\"")]
@@ -82,6 +83,9 @@ pub(super) struct Cluster {
     pub r: Option<Spanned<As<Level>>>,
     pub w: Option<Spanned<As<Level>>>,
     pub sloppy: Option<bool>,
+    pub addresses: Option<Addressing>,
+    #[serde(default)]
+    pub random_ids: bool,
     pub strong: Option<Spanned<Vec<String>>>,
     pub zones: Option<Spanned<Vec<String>>>,
     pub hosts: Option<Spanned<Vec<String>>>,

@@ -62,6 +62,8 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },
         list_every: file.run.list_every.map(|every| every.0).filter(|&every| every > Duration::ZERO),
         network: network(&file.network)?,
+        addressing: file.cluster.addresses,
+        random_ids: file.cluster.random_ids,
         disk: disk(&file.disk)?,
         timing: super::timing::check(file.run.timing.as_deref(), &Stage { nodes: &nodes, duration })?,
         step: file.cluster.step.as_ref().map(step).transpose()?,

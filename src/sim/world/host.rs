@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::vec::Vec;
 
-use crate::base::id::{NodeId, Zone};
+use crate::base::id::{Address, NodeId, Zone};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
@@ -40,8 +40,11 @@ const SLOW_SYNC_FACTOR: u64 = 20;
 /// The approximate number of bytes that a job reads and writes in one time slice.
 const SLICE: u32 = 64 << 10;
 
-/// The maximum number of hosts. A replacement's ID exceeds that of its predecessor by this number: n1002 replaces n2.
+/// The maximum number of hosts. The IDs of a host's nodes differ by multiples of this number: n1002 replaces n2.
 pub const HOSTS_MAX: u16 = 1000;
+/// A prime, so that a host uses each of its IDs once, whatever its stride.
+const IDS_PER_HOST: u64 = 997;
+const IDS: u64 = IDS_PER_HOST * HOSTS_MAX as u64;
 
 /// Returns the index of the host on which a node runs or used to run. Hosts are numbered from 0, and nodes from 1.
 pub fn host_of(node: NodeId) -> Option<usize> {
@@ -148,6 +151,8 @@ pub struct Host {
     /// The time at which the node last started from a newly replaced disk.
     pub replaced: Option<Instant>,
     config: Config,
+    /// The distance from a node's ID to its replacement's, in multiples of [`HOSTS_MAX`].
+    id_stride: u64,
     /// The newest placement computed by any node. This host's node reuses it instead of computing its own.
     pub placement: Option<Placement>,
     plan: DiskPlan,
@@ -177,7 +182,22 @@ impl Host {
 
     /// Gives the next node on this host a new identity. A real node would draw a random ID on finding an empty disk.
     pub fn renew_identity(&mut self) {
-        self.config.node = Some(NodeId(self.id().0 + u64::from(HOSTS_MAX)));
+        self.config.node = Some(NodeId((self.id().0 - 1 + self.id_stride * u64::from(HOSTS_MAX)) % IDS + 1));
+    }
+
+    /// Makes the order of IDs independent of the order of hosts and replacements, as it is in a real cluster.
+    pub fn with_random_ids(mut self, seed: u64) -> Host {
+        self.id_stride = 1 + Stream::new(seed, "host.id", self.id().0).below(IDS_PER_HOST - 1);
+        self.renew_identity();
+        self
+    }
+
+    /// Changes the address at which the node starts. As in the real runtime, a first seed recognises its own name.
+    pub fn move_to(&mut self, address: Address) {
+        if let Some(first) = self.config.seeds.first_mut().filter(|first| **first == self.config.address) {
+            *first = address.clone();
+        }
+        self.config.address = address;
     }
 
     /// Changes the configuration with which the node starts.
@@ -216,6 +236,7 @@ impl Host {
             has_new_disk: false,
             replaced: None,
             config,
+            id_stride: 1,
             placement: None,
             plan,
             cpu: cpu.unwrap_or_else(|| stream("host.cpu").between(CPU_MIN, CPU_MAX)),

@@ -83,7 +83,7 @@ pub enum Observation {
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.
     SeriesUsed,
-    /// A node left its cluster to join another cluster with the same name.
+    /// A node joined another cluster with the same name, or renumbered a key in order to do so.
     Yielded,
     /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },

@@ -1,9 +1,12 @@
 //! Assigns a dot to a write. Also determines the write's stamp, the versions that it replaces, and the context returned
 //! to the client.
 
+use alloc::collections::BTreeSet;
+
 use crate::base::id::NodeId;
 use crate::base::limits::{
-    ACTORS_MERGED_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max,
+    ACTORS_MAX, ACTORS_MERGED_MAX, N_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX,
+    siblings_bytes_max,
 };
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
@@ -246,6 +249,9 @@ fn number<V: Value>(
     ctx: &mut Context,
 ) -> Result<Option<Numbered>, Rejection> {
     let seen = seen_by_client(before, request, ctx)?;
+    if let Some(seen) = &seen {
+        check_context(seen, before.clock(), numbering.is_current().then_some(ctx.identity.series))?;
+    }
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
         // A second round would revive the value if another replica knows that it has been replaced.
@@ -422,6 +428,24 @@ fn seen_by_client<V: Value>(
     Ok(Some(seen))
 }
 
+/// Rejects a context that would do lasting harm as part of the key's clock, `held`. `series` is the cluster's current
+/// series, if this node is sure of it.
+fn check_context(seen: &Clock, held: &Clock, series: Option<u32>) -> Result<(), Rejection> {
+    // Such a floor comes from an earlier cluster with this name, and would cover writes that have yet to be made.
+    if series.is_some_and(|series| seen.floor() > series.max(held.floor())) {
+        return Err(Rejection::Context);
+    }
+    // The replicas' clocks must remain small enough to merge, or no sweep could ever end.
+    let cloud_max = ACTORS_MAX / usize::from(N_MAX);
+    if seen.len() + held.len() <= cloud_max {
+        return Ok(());
+    }
+    let joined = held.joined(seen);
+    let fits = joined.entries().len() <= held.entries().len().max(ACTORS_MAX)
+        && joined.cloud().len() <= held.cloud().len().max(cloud_max);
+    if fits { Ok(()) } else { Err(Rejection::Unseen) }
+}
+
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
 /// the write. A key may already be over the size limit because another node has a higher limit or because replicas have
 /// merged their data. A write to such a key is allowed as long as the key does not grow. A delete may make the key
@@ -439,11 +463,12 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
         return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
     }
     let max = siblings_bytes_max(ctx.config.value_max as usize);
-    // Records have room of their own. Otherwise, a deleted hash of counters would block its key until a sweep.
-    let records: usize = siblings.parts().iter().filter(|part| part.is_record()).map(TypedPart::weight).sum();
-    let room = (max + records.min(max)).min(SIBLINGS_BYTES_MAX);
-    let allowed = if siblings.is_deleted() { SIBLINGS_MERGED_BYTES_MAX } else { room.max(held) };
-    if siblings.value_bytes() > allowed {
+    let allowed = || match siblings.is_deleted() {
+        true => SIBLINGS_MERGED_BYTES_MAX,
+        false => (max + bookkeeping(siblings.parts()).min(max)).min(SIBLINGS_BYTES_MAX).max(held),
+    };
+    let bytes = siblings.value_bytes();
+    if bytes > max && bytes > allowed() {
         return Err(Rejection::Large { max: max as u32 });
     }
     if siblings.clock().is_valid() {
@@ -451,6 +476,15 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
     } else {
         Err(Rejection::Actors { max: ACTORS_MERGED_MAX as u32 })
     }
+}
+
+/// Returns the weight of the parts that have room of their own: records, and a counter's parts beyond its first.
+/// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
+fn bookkeeping(parts: &[TypedPart]) -> usize {
+    let mut counters = BTreeSet::new();
+    let extra =
+        parts.iter().filter(|part| part.is_record() || part.is_of_counter() && !counters.insert(&part.field));
+    extra.map(TypedPart::weight).sum()
 }
 
 /// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value for a
@@ -514,5 +548,36 @@ mod tests {
         let expire = Command::Edit { edits: [Edit { field: None, update: Update::Expire(None) }].into() };
         let asks = |held: Siblings| depends_on_lifetime(&expire, None, &held, WallTime(1));
         assert!(asks(Siblings::default()) && !asks(crate::node::testing::written("value")));
+    }
+
+    #[test]
+    fn a_forged_context_cannot_exhaust_a_counter() {
+        let actor = written("old").versions()[0].dot.actor;
+        for (below, is_accepted) in
+            [(1, false), (crate::base::limits::EDITS_MAX as u64, false), (1 << 24, true)]
+        {
+            let forged = Clock::of_run(Dot { actor, counter: u64::MAX - below }, 1);
+            let token = context::seal(Default::default(), b"k", &forged);
+            assert_eq!(context::open(Default::default(), b"k", &token).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn a_context_cannot_give_a_key_a_future_floor() {
+        let mut seen = Clock::EMPTY;
+        seen.raise_floor(8);
+        assert_eq!(check_context(&seen, &Clock::EMPTY, Some(7)), Err(Rejection::Context));
+        for (held, series) in [(&Clock::EMPTY, Some(8)), (&Clock::EMPTY, None), (&seen, Some(7))] {
+            assert_eq!(check_context(&seen, held, series), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_long_context_is_accepted_only_by_a_node_that_has_its_writes() {
+        let mut seen = Clock::EMPTY;
+        (0..=ACTORS_MAX as u64)
+            .for_each(|node| seen.claim(Dot { actor: Actor::of_life(NodeId(node), 0), counter: 1 }));
+        assert_eq!(check_context(&seen, &Clock::EMPTY, None), Err(Rejection::Unseen));
+        assert_eq!(check_context(&seen, &seen, None), Ok(()));
     }
 }

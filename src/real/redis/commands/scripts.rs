@@ -5,8 +5,6 @@ use std::string::String;
 use std::vec;
 use std::vec::Vec;
 
-use tokio::task::spawn_blocking;
-
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
 use crate::real::redis::change::change;
@@ -64,9 +62,7 @@ fn run(
             let code = code?;
             let reply = change(&node, &key, None, |mut copy| {
                 let (code, args) = (code.clone(), args.clone());
-                // The script runs on a separate thread so that the node can keep serving other clients.
-                let run = move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy));
-                async { spawn_blocking(run).await.map_err(|_| "ERR the script crashed")? }
+                node.run_script(move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy)))
             });
             Ok(reply.await?.unwrap_or(Value::Null))
         }

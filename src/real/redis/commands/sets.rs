@@ -9,6 +9,7 @@ use crate::base::bytes::Bytes;
 use crate::causal::types::edit::Update;
 use crate::node::request::{Command, Outcome};
 use crate::real::redis::action::{Action, request};
+use crate::real::redis::commands::strings::BUSY;
 use crate::real::redis::commands::{bulks, change, edit, owned};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
@@ -125,7 +126,7 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
             Err(error) => return Err(error),
         };
         if chosen.is_empty() {
-            break;
+            return Ok(taken);
         }
         let take = |member: &Bytes| {
             let edits = vec![edit(None, Update::TakeOut(member.clone()))];
@@ -146,7 +147,8 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
             _ => break,
         }
     }
-    Ok(taken)
+    // An empty reply would claim that the set is empty.
+    if taken.is_empty() { Err(BUSY.into()) } else { Ok(taken) }
 }
 
 fn smove(args: &[&[u8]]) -> Result<Action, String> {

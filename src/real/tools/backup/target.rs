@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::real::host::disk::LOCK;
+use crate::real::host::disk::{LOCK, create_private};
 use crate::real::host::folder::{self, INVENTORY, LOST_AND_FOUND};
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder};
 use crate::real::tools::backup::inventory::UNFINISHED;
@@ -81,7 +81,7 @@ impl Target {
     fn lock(&self) -> io::Result<File> {
         let path = self.partial.join(UNFINISHED);
         let open = |()| File::options().create(true).truncate(false).write(true).open(&path);
-        let lock = fs::create_dir_all(&self.partial).and_then(open).map_err(|cause| {
+        let lock = create_private(&self.partial).and_then(open).map_err(|cause| {
             let what = format!("{cause}; choose a directory that this user may create or write to");
             error(ErrorKind::Other, &self.partial, what)
         })?;

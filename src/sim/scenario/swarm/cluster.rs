@@ -178,3 +178,13 @@ fn draw_limits(draft: &mut Draft) {
         }
     }
 }
+
+/// Draws the order of the nodes' IDs and the way in which they get their addresses.
+pub fn draw_identities(draft: &mut Draft, may_move: bool) {
+    draft.set("cluster", "random_ids", |draws| percent(draws, 50).then_some(true.into()));
+    draft.set("cluster", "addresses", |draws| {
+        Some(
+            if may_move && percent(draws, 20) { pick(draws, &["fresh", "recycled"]) } else { "fixed" }.into(),
+        )
+    });
+}

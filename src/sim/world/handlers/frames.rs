@@ -20,18 +20,7 @@ impl World {
     pub(super) fn send(&mut self, from: usize, at: Instant, out: &mut Outbox) {
         let Some(sender) = self.hosts[from].sender else { return };
         for send in out.sends.drain(..) {
-            let to = match &send.to {
-                // As with TCP, a frame for a node that has been replaced reaches the successor at its address.
-                Target::Node(id) => {
-                    host_of(*id).filter(|&to| self.hosts.get(to).is_some_and(|to| *id <= to.id()))
-                }
-                Target::Address(address) => self.scenario.number(address),
-            };
-            let Some(to) = to else {
-                let what = format!("n{} sent a message to {:?}, which does not exist", from + 1, send.to);
-                self.unexplained(from, "no-receiver", what);
-                continue;
-            };
+            let Some(to) = self.recipient(from, &send.to) else { continue };
             self.note_message(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
@@ -56,6 +45,22 @@ impl World {
             self.queue.schedule(at + after, event);
         }
         self.credit();
+    }
+
+    fn recipient(&mut self, from: usize, target: &Target) -> Option<usize> {
+        if let Some(addresses) = &self.addresses {
+            return addresses.resolve(from, target);
+        }
+        let to = match target {
+            // As with TCP, a frame for a node that has been replaced reaches the successor at its address.
+            Target::Node(id) => host_of(*id).filter(|&to| to < self.hosts.len()),
+            Target::Address(address) => self.scenario.number(address),
+        };
+        if to.is_none() {
+            let what = format!("n{} sent a message to {target:?}, which does not exist", from + 1);
+            self.unexplained(from, "no-receiver", what);
+        }
+        to
     }
 
     /// Decides the fate of a frame of `len` bytes.

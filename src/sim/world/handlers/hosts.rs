@@ -3,14 +3,15 @@
 use core::mem;
 use std::string::String;
 
+use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
-
 use crate::node::outbox::Reply;
 use crate::ring::placement::Placement;
+use crate::sim::world::addresses::Addressing;
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::Moment;
+use crate::sim::world::fault::{Action, Moment};
 use crate::sim::world::host::{Then, supersedes};
 use crate::sim::world::lister::LISTER;
 use crate::sim::world::observation::Observation;
@@ -22,6 +23,7 @@ impl World {
     /// Starts a node that is not running. Returns whether it started successfully.
     pub(super) fn start(&mut self, node: usize) -> bool {
         self.apply_configuration(node);
+        self.assign_address(node);
         let mut out = mem::take(&mut self.scratch.outbox);
         let opened = self.hosts[node].open(self.now, &mut out);
         self.scratch.outbox = out;
@@ -36,6 +38,26 @@ impl World {
         }
         self.absorb(node);
         opened.is_ok()
+    }
+
+    /// Gives a node its address for the next start. A host with a `replace` fault keeps its first address, because the
+    /// cluster recognises a replacement by it. For the same reason, only founders get used addresses.
+    fn assign_address(&mut self, node: usize) {
+        let Some(addresses) = &mut self.addresses else { return };
+        addresses.forget_all(node);
+        let moves = |host| {
+            !self.faults.iter().any(|it| matches!(it.action, Action::Replace { node, .. } if node == host))
+        };
+        let (addressing, boot) = (self.scenario.addressing, self.hosts[node].boot);
+        if addressing == Some(Addressing::Fixed) || boot > 0 && !moves(node) {
+            return;
+        }
+        let recycles = addressing == Some(Addressing::Recycled) && boot > 0 && node < self.scenario.founders;
+        let is_free =
+            |tenant: Option<usize>| tenant.is_none_or(|host| !self.hosts[host].is_up() && moves(host));
+        let draws = &mut Stream::new(self.seed, "host.address", (node as u64) << 32 | u64::from(boot));
+        let address = addresses.lease(node, |tenant| recycles && is_free(tenant), draws);
+        self.hosts[node].move_to(address);
     }
 
     /// Delivers an input to a node as soon as the node's processor is free.
@@ -186,6 +208,9 @@ impl World {
             self.hosts[node].begin_job(id, job);
             self.go_on(node, done, Then::Slice(id, Duration::ZERO));
         }
+        if let Some(addresses) = &mut self.addresses {
+            addresses.learn(node, out.addresses.drain(..));
+        }
         self.send(node, done, &mut out);
         for Reply { tag, outcome } in out.replies.drain(..) {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);
@@ -227,7 +252,8 @@ impl World {
             Fact::GenerationRaised => self.observations.push(Observation::Reborn { host: node }),
             Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
             Fact::ClusterFounded => self.observations.push(Observation::Founded),
-            Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
+            Fact::SweepEnded => self.observations.push(Observation::SeriesUsed),
+            Fact::KeyRenumbered => self.observations.extend([Observation::SeriesUsed, Observation::Yielded]),
             Fact::ClusterYielded => self.observations.push(Observation::Yielded),
             Fact::LayoutAdopted | Fact::LayoutsEnded => {
                 self.observations.push(Observation::Adopted { host: node });
