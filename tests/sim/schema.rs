@@ -29,6 +29,7 @@ impl Schema {
             "type" if rule.is_array() => list(rule).iter().any(|one| is_a(text(one), value)),
             "type" => is_a(text(rule), value),
             "enum" => list(rule).contains(value),
+            "const" => rule == value,
             "anyOf" => list(rule).iter().any(|one| self.fits(one, value)),
             "oneOf" => list(rule).iter().filter(|one| self.fits(one, value)).count() == 1,
             "minimum" => value.as_f64().is_none_or(|number| number >= rule.as_f64().expect("a number")),
