@@ -1,6 +1,7 @@
 //! The only module that uses the encoding library. Other modules call the wrappers here, such as [`encode_into`] and
 //! [`decode`], and derive the re-exported [`Encode`] and [`Decode`] traits. Replacing the library would therefore
-//! affect only this file. (Every format has its own version number, so old data would remain recognisable.)
+//! affect only this file and [`integers`](crate::base::integers). (Every format has its own version number, so old
+//! data would remain recognisable.)
 //!
 //! The library, bincode 2, is no longer maintained and has three weaknesses:
 //!
@@ -15,14 +16,17 @@ pub use bincode::{BorrowDecode, Decode, Encode};
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
+use crate::base::integers::{IntegerReader, IntegerWriter};
 use crate::base::limits::DECODE_LIMIT;
 use crate::base::name::Name;
 
-const CONFIG: bincode::config::Configuration<
+type Config = bincode::config::Configuration<
     bincode::config::LittleEndian,
     bincode::config::Varint,
     bincode::config::Limit<DECODE_LIMIT>,
-> = bincode::config::standard().with_limit::<DECODE_LIMIT>();
+>;
+
+const CONFIG: Config = bincode::config::standard().with_limit::<DECODE_LIMIT>();
 
 /// The error returned when the input is not a valid encoding of the requested type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -64,21 +68,71 @@ pub fn encode<T: Encode>(value: &T) -> Vec<u8> {
     buffer
 }
 
-/// Decodes a value that must span all of `bytes`. This function is safe on arbitrary input: it never allocates more
-/// than [`DECODE_LIMIT`] bytes.
+/// The bytes that a decoder has yet to read.
+struct Unread<'a>(&'a [u8]);
+
+impl bincode::de::read::Reader for Unread<'_> {
+    #[inline(always)]
+    fn read(&mut self, bytes: &mut [u8]) -> Result<(), bincode::error::DecodeError> {
+        use bincode::de::read::BorrowReader;
+        self.take_bytes(bytes.len()).map(|taken| bytes.copy_from_slice(taken))
+    }
+
+    /// Returns all the remaining bytes rather than only `len`, so that an [`IntegerReader`] can parse them in place.
+    #[inline(always)]
+    fn peek_read(&mut self, len: usize) -> Option<&[u8]> {
+        (len <= self.0.len()).then_some(self.0)
+    }
+
+    #[inline(always)]
+    fn consume(&mut self, len: usize) {
+        self.0 = self.0.get(len..).unwrap_or_default();
+    }
+}
+
+impl<'a> bincode::de::read::BorrowReader<'a> for Unread<'a> {
+    #[inline(always)]
+    fn take_bytes(&mut self, len: usize) -> Result<&'a [u8], bincode::error::DecodeError> {
+        let taken = self.0.split_off(..len);
+        taken.ok_or_else(|| bincode::error::DecodeError::UnexpectedEnd { additional: len })
+    }
+}
+
+type Decoder<'a> = bincode::de::DecoderImpl<Unread<'a>, Config, ()>;
+
+#[inline(always)]
+fn decode_all<'a, T>(
+    bytes: &'a [u8],
+    decode: impl FnOnce(&mut Decoder<'a>) -> Result<T, bincode::error::DecodeError>,
+) -> Result<T, Malformed> {
+    use bincode::de::Decoder as _;
+    let mut decoder = Decoder::new(Unread(bytes), CONFIG, ());
+    match decode(&mut decoder) {
+        Ok(value) if decoder.reader().0.is_empty() => Ok(value),
+        _ => Err(Malformed),
+    }
+}
+
+/// Decodes a value that must span all of `bytes`. This function is safe on arbitrary input: [`DECODE_LIMIT`] bounds
+/// what it allocates.
+#[inline]
 pub fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, Malformed> {
-    let (value, used) = bincode::decode_from_slice(bytes, CONFIG).map_err(|_| Malformed)?;
-    if used == bytes.len() { Ok(value) } else { Err(Malformed) }
+    decode_all(bytes, T::decode)
 }
 
 /// Like [`decode`], but returns a value that borrows from `bytes`.
+#[inline]
 pub fn decode_borrowed<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, Malformed> {
-    let (value, used) = bincode::borrow_decode_from_slice(bytes, CONFIG).map_err(|_| Malformed)?;
-    if used == bytes.len() { Ok(value) } else { Err(Malformed) }
+    decode_all(bytes, T::borrow_decode)
 }
 
-/// Encodes a type as a fixed number of integers, using the type's `to_integers` and `from_integers` functions.
-/// The bytes are the same as for a struct with these integers as its fields, but encoding and decoding are faster.
+/// Like [`decode_borrowed`], but ignores the bytes that follow the value.
+pub fn decode_prefix<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, Malformed> {
+    T::borrow_decode(&mut Decoder::new(Unread(bytes), CONFIG, ())).map_err(|_| Malformed)
+}
+
+/// Encodes a type with its `write_integers` and `read_integers` functions. The bytes are the same as for a struct of
+/// integers and lists of integers, but encoding and decoding are several times faster.
 macro_rules! encode_as_integers {
     ($type:ty) => {
         impl bincode::Encode for $type {
@@ -86,19 +140,16 @@ macro_rules! encode_as_integers {
                 &self,
                 encoder: &mut E,
             ) -> Result<(), bincode::error::EncodeError> {
-                $crate::base::codec::encode_integers(self.to_integers(), encoder)
+                $crate::base::codec::encode_integers(encoder, |writer| self.write_integers(writer))
             }
         }
 
         impl<Context> bincode::Decode<Context> for $type {
+            #[inline]
             fn decode<D: bincode::de::Decoder<Context = Context>>(
                 decoder: &mut D,
             ) -> Result<$type, bincode::error::DecodeError> {
-                decoder.claim_bytes_read(size_of::<$type>())?;
-                match $crate::base::codec::decode_integers(decoder).and_then(<$type>::from_integers) {
-                    Some(value) => Ok(value),
-                    None => Err(bincode::error::DecodeError::Other("malformed")),
-                }
+                $crate::base::codec::decode_integers(decoder, <$type>::read_integers)
             }
         }
 
@@ -108,64 +159,40 @@ macro_rules! encode_as_integers {
 
 pub(crate) use encode_as_integers;
 
-/// Bincode encodes an integer below `TWO_BYTES` as a single byte. Any other integer is prefixed with one of these
-/// markers.
-const TWO_BYTES: u8 = 251;
-const FOUR_BYTES: u8 = 252;
-const EIGHT_BYTES: u8 = 253;
-
-/// Encodes integers as bincode does, but passes them to the writer as one chunk.
-#[inline]
-pub fn encode_integers<E: bincode::enc::Encoder, const K: usize>(
-    integers: [u64; K],
+#[inline(always)]
+pub fn encode_integers<E: bincode::enc::Encoder>(
     encoder: &mut E,
+    write: impl FnOnce(&mut IntegerWriter),
 ) -> Result<(), bincode::error::EncodeError> {
     use bincode::enc::write::Writer;
-    let mut buffer = [[0u8; 9]; K];
-    let (bytes, mut len) = (buffer.as_flattened_mut(), 0);
-    for integer in integers {
-        let (first, more) = match integer {
-            _ if integer < TWO_BYTES.into() => (integer as u8, 0),
-            ..=0xffff => (TWO_BYTES, 2),
-            0x1_0000..=0xffff_ffff => (FOUR_BYTES, 4),
-            _ => (EIGHT_BYTES, 8),
-        };
-        bytes[len] = first;
-        bytes[len + 1..len + 9].copy_from_slice(&integer.to_le_bytes());
-        len += 1 + more;
+    let mut writer = IntegerWriter::default();
+    write(&mut writer);
+    let (earlier, latest) = writer.bytes();
+    if !earlier.is_empty() {
+        encoder.writer().write(earlier)?;
     }
-    encoder.writer().write(&bytes[..len])
+    encoder.writer().write(latest)
 }
 
-/// Decodes integers as bincode does. Returns `None` if the input is malformed.
 #[inline(always)]
-pub fn decode_integers<D: bincode::de::Decoder, const K: usize>(decoder: &mut D) -> Option<[u64; K]> {
-    #[inline(always)]
-    fn take<const N: usize>(reader: &mut impl bincode::de::read::Reader) -> Option<[u8; N]> {
-        let bytes = *reader.peek_read(N)?.first_chunk()?;
-        reader.consume(N);
-        Some(bytes)
-    }
-    let (reader, mut integers) = (decoder.reader(), [0; K]);
-    for integer in &mut integers {
-        *integer = match take(reader)? {
-            [small @ ..TWO_BYTES] => small.into(),
-            [TWO_BYTES] => u16::from_le_bytes(take(reader)?).into(),
-            [FOUR_BYTES] => u32::from_le_bytes(take(reader)?).into(),
-            [EIGHT_BYTES] => u64::from_le_bytes(take(reader)?),
-            _ => return None,
-        };
-    }
-    Some(integers)
+pub fn decode_integers<D: bincode::de::Decoder, T>(
+    decoder: &mut D,
+    read: impl FnOnce(&mut IntegerReader) -> Option<T>,
+) -> Result<T, bincode::error::DecodeError> {
+    use bincode::de::read::Reader;
+    let bytes = decoder.reader().peek_read(0).unwrap_or_default();
+    let mut reader = IntegerReader::new(bytes);
+    let Some(value) = read(&mut reader) else { return Err(bincode::error::DecodeError::Other("malformed")) };
+    let (used, allocated) = (bytes.len() - reader.remaining(), reader.allocated());
+    decoder.reader().consume(used);
+    decoder.claim_bytes_read(size_of::<T>() + allocated)?;
+    Ok(value)
 }
 
 /// Decodes the length of a list or a byte string.
 #[inline(always)]
 fn decode_len<D: bincode::de::Decoder>(decoder: &mut D) -> Result<usize, bincode::error::DecodeError> {
-    match decode_integers(decoder).map(|[len]| usize::try_from(len)) {
-        Some(Ok(len)) => Ok(len),
-        _ => Err(bincode::error::DecodeError::Other("malformed length")),
-    }
+    decode_integers(decoder, |reader| reader.integer()?.try_into().ok())
 }
 
 /// Implements byte-string encoding for a type, using its `to_bytes` and `from_bytes` functions.
@@ -216,7 +243,7 @@ pub fn decode_bytes<D: bincode::de::Decoder, T>(
     let Some(bytes) = decoder.reader().peek_read(len) else {
         return Err(bincode::error::DecodeError::UnexpectedEnd { additional: len });
     };
-    let taken = take(bytes)?;
+    let taken = take(&bytes[..len])?;
     decoder.reader().consume(len);
     Ok(taken)
 }
@@ -310,12 +337,12 @@ mod tests {
     struct Pair([u64; 2]);
 
     impl Pair {
-        fn to_integers(&self) -> [u64; 2] {
-            self.0
+        fn write_integers(&self, writer: &mut IntegerWriter) {
+            writer.put(self.0);
         }
 
-        fn from_integers(integers: [u64; 2]) -> Option<Pair> {
-            Some(Pair(integers))
+        fn read_integers(reader: &mut IntegerReader) -> Option<Pair> {
+            Some(Pair([reader.integer()?, reader.integer()?]))
         }
     }
 
@@ -331,6 +358,12 @@ mod tests {
             (0..bytes.len()).for_each(|len| assert_eq!(decode::<Pair>(&bytes[..len]), Err(Malformed)));
         }
         assert_eq!(decode::<Pair>(&[254, 0]), Err(Malformed));
+    }
+
+    #[test]
+    fn a_prefix_is_decoded_whatever_follows_it() {
+        assert_eq!(decode_prefix::<u32>(&encode(&(300u32, "rest"))), Ok(300));
+        assert_eq!(decode_prefix::<u32>(&encode(&300u32)[..2]), Err(Malformed));
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! [`Few`]: a list that is almost always short.
 
+use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 
 /// A list that stores up to `K` entries inline, so that cloning or decoding a short list requires no allocation. Longer
 /// lists spill to the heap. The encoding is always that of a `Vec`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Few<T, const K: usize>(SmallVec<[T; K]>);
 
 impl<T, const K: usize> Few<T, K> {
@@ -17,19 +18,34 @@ impl<T, const K: usize> Few<T, K> {
     /// Returns a list of `len` copies of `entry`.
     pub fn filled(entry: T, len: usize) -> Few<T, K>
     where
-        T: Clone,
+        T: Copy,
     {
-        Few(SmallVec::from_elem(entry, len))
+        Few(if len <= K {
+            SmallVec::from_buf_and_len([entry; K], len)
+        } else {
+            SmallVec::from_elem(entry, len)
+        })
     }
 
+    #[inline]
     pub fn with_capacity(capacity: usize) -> Few<T, K> {
-        Few(SmallVec::with_capacity(capacity))
+        if capacity <= K { Few::new() } else { Few(SmallVec::from_vec(Vec::with_capacity(capacity))) }
     }
 }
 
 impl<T> Few<T, 1> {
     pub const fn one(entry: T) -> Few<T, 1> {
         Few(SmallVec::from_const([entry]))
+    }
+}
+
+/// `SmallVec` clones through a general iterator, which takes longer than copying a short list does.
+impl<T: Clone, const K: usize> Clone for Few<T, K> {
+    #[inline]
+    fn clone(&self) -> Few<T, K> {
+        let mut few = Few::with_capacity(self.len());
+        self.iter().for_each(|entry| few.push(entry.clone()));
+        few
     }
 }
 
@@ -54,8 +70,12 @@ impl<T, const K: usize> DerefMut for Few<T, K> {
 }
 
 impl<T, const K: usize> FromIterator<T> for Few<T, K> {
+    #[inline]
     fn from_iter<I: IntoIterator<Item = T>>(entries: I) -> Few<T, K> {
-        Few(entries.into_iter().collect())
+        let entries = entries.into_iter();
+        let mut few = Few::with_capacity(entries.size_hint().0);
+        entries.for_each(|entry| few.push(entry));
+        few
     }
 }
 

@@ -6,6 +6,7 @@ pub mod chosen;
 pub mod codec;
 pub mod few;
 pub mod id;
+pub mod integers;
 pub mod invariant;
 pub mod limits;
 pub mod map;

@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::base::codec::{Decode, Encode};
+use crate::base::codec::encode_as_integers;
 use crate::base::few::Few;
+use crate::base::integers::{IntegerReader, IntegerWriter};
 use crate::base::limits::{ACTORS_MAX, ACTORS_MERGED_MAX};
 use crate::causal::dot::{Actor, Dot, last_before};
 
@@ -15,6 +16,8 @@ const COUNTER_MAX: u64 = u64::MAX - (1 << 16);
 
 /// The maximum number of entries in a short clock: a regular and a spare actor for each of three replicas.
 pub const SHORT_MAX: usize = 6;
+/// The number of entries up to which a linear search is faster than a binary one.
+const SCANNED_MAX: usize = 16;
 
 /// A set of writes to one key. For each actor, it contains all writes up to some counter, plus a *cloud* of individual
 /// writes beyond that counter. (This is the causal context that Almeida, Shoker and Baquero describe in "Delta State
@@ -33,7 +36,7 @@ pub const SHORT_MAX: usize = 6;
 /// Entries are sorted by actor, and the dots in the cloud by actor and counter. Entries and dots below the floor are
 /// removed so that each set has a unique representation. [`Clock::is_valid`] checks these invariants for clocks decoded
 /// from untrusted bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Clock {
     /// One dot per actor: the set contains all of that actor's writes up to this dot. Up to three entries are stored
     /// inline.
@@ -236,9 +239,14 @@ impl Clock {
     }
 
     fn entry(&self, actor: Actor) -> u64 {
-        match self.entries.binary_search_by_key(&actor, |entry| entry.actor) {
-            Ok(at) => self.entries[at].counter,
-            Err(_) => 0,
+        self.position(actor).map_or(0, |at| self.entries[at].counter)
+    }
+
+    #[inline]
+    fn position(&self, actor: Actor) -> Option<usize> {
+        match self.entries.len() {
+            ..=SCANNED_MAX => self.entries.iter().position(|entry| entry.actor == actor),
+            _ => self.entries.binary_search_by_key(&actor, |entry| entry.actor).ok(),
         }
     }
 
@@ -251,9 +259,12 @@ impl Clock {
         if counter <= last_before(self.floor) {
             return;
         }
-        match self.entries.binary_search_by_key(&actor, |entry| entry.actor) {
-            Ok(at) => self.entries[at].counter = self.entries[at].counter.max(counter),
-            Err(at) => self.entries.insert(at, Dot { actor, counter }),
+        match self.position(actor) {
+            Some(at) => self.entries[at].counter = self.entries[at].counter.max(counter),
+            None => {
+                let at = self.entries.partition_point(|entry| entry.actor < actor);
+                self.entries.insert(at, Dot { actor, counter });
+            }
         }
     }
 
@@ -276,6 +287,34 @@ impl Clock {
         }
     }
 }
+
+/// The encoding is that of the fields in order: two lists of dots, and the floor.
+impl Clock {
+    fn write_integers(&self, writer: &mut IntegerWriter) {
+        for dots in [self.entries(), self.cloud()] {
+            writer.put([dots.len() as u64]);
+            dots.iter().for_each(|dot| dot.write_integers(writer));
+        }
+        writer.put([self.floor.into()]);
+    }
+
+    #[inline(always)]
+    fn read_integers(reader: &mut IntegerReader) -> Option<Clock> {
+        let len = reader.length::<Dot>()?;
+        let mut entries = Few::with_capacity(len);
+        for _ in 0..len {
+            entries.push(Dot::read_integers(reader)?);
+        }
+        let len = reader.length::<Dot>()?;
+        let mut cloud = Vec::with_capacity(len);
+        for _ in 0..len {
+            cloud.push(Dot::read_integers(reader)?);
+        }
+        Some(Clock { entries, cloud, floor: reader.integer()?.try_into().ok()? })
+    }
+}
+
+encode_as_integers!(Clock);
 
 /// Compares clocks by causal order. Returns `None` if each clock contains a write that the other lacks.
 impl PartialOrd for Clock {
@@ -308,6 +347,7 @@ impl fmt::Display for Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::codec::{decode, encode};
     use crate::base::id::NodeId;
     use crate::causal::dot::base_of_series;
     use proptest::prelude::*;
@@ -326,6 +366,15 @@ mod tests {
     }
 
     proptest! {
+        /// Frames, files and contexts depend on this format.
+        #[test]
+        fn a_clock_is_encoded_as_its_fields_in_order(clock in clocks()) {
+            let bytes = encode(&clock);
+            prop_assert_eq!(&bytes, &encode(&(clock.entries(), clock.cloud(), clock.floor)));
+            prop_assert!((0..bytes.len()).all(|len| decode::<Clock>(&bytes[..len]).is_err()));
+            prop_assert_eq!(decode(&bytes), Ok(clock));
+        }
+
         #[test]
         fn join_is_the_least_upper_bound(a in clocks(), b in clocks(), c in clocks()) {
             let join = a.joined(&b);
@@ -345,6 +394,18 @@ mod tests {
             prop_assert_eq!(a.partial_cmp(&b), b.partial_cmp(&a).map(Ordering::reverse));
             prop_assert!(!(a <= b && b <= c) || a <= c);
             prop_assert_eq!(a.partial_cmp(&b) == Some(Ordering::Equal), a == b);
+        }
+    }
+
+    #[test]
+    fn long_clocks_behave_like_short_ones() {
+        let dot = |node, counter| Dot { actor: Actor { node: NodeId(node), epoch: 0 }, counter };
+        let (mut clock, actors) = (Clock::EMPTY, 3 * SCANNED_MAX as u64);
+        for node in (0..actors).map(|step| step * 7 % actors) {
+            assert!(!clock.covers(dot(node, 1)));
+            [1, 2].into_iter().for_each(|counter| clock.claim(dot(node, counter)));
+            assert!(clock.is_valid() && clock.covers(dot(node, 2)) && !clock.covers(dot(node, 3)));
+            assert_eq!(decode(&encode(&clock)).as_ref(), Ok(&clock));
         }
     }
 

@@ -29,6 +29,8 @@ use crate::causal::register;
 const PLAIN: u8 = b'c';
 const TYPED: u8 = b't';
 const CHECKSUM_BYTES: usize = 8;
+/// The size of the stack buffers for a token and its contents. They have room for at least six clock entries.
+const BUFFER: usize = 256;
 
 /// Returns the token for `key`. `clock` records the writes that the client has seen.
 pub fn seal(cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
@@ -56,13 +58,12 @@ pub fn is_revision(token: &[u8]) -> bool {
 }
 
 fn seal_as(version: u8, cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
-    // The inline buffer has room for at least five clock entries, because an encoded entry takes up at most 27 bytes.
-    let mut body: Few<u8, 160> = [version].into();
-    // Most chunks are a single byte, for which `push` is several times faster than `extend_from_slice`.
-    codec::encode_with(clock, |bytes| bytes.iter().for_each(|&byte| body.push(byte)));
+    let mut body: Few<u8, BUFFER> = Few::new();
+    body.push(version);
+    codec::encode_with(clock, |bytes| body.extend_from_slice(bytes));
     let sum = checksum(binding(cluster, key), &body);
     body.extend_from_slice(&sum.to_le_bytes());
-    let mut token: Few<u8, 224> = Few::filled(version, 1 + body.len().div_ceil(3) * 4);
+    let mut token = Few::<u8, BUFFER>::filled(version, 1 + body.len().div_ceil(3) * 4);
     let length =
         URL_SAFE_NO_PAD.encode_slice(&body[1..], &mut token[1..]).expect("the buffer should be large enough");
     Bytes::new(&token[..=length])
@@ -80,8 +81,7 @@ pub fn open(cluster: ClusterId, key: &[u8], token: &[u8]) -> Result<Clock, Malfo
         return revision.map(register::upto).ok_or(Malformed);
     }
     let Some((&version @ (PLAIN | TYPED), text)) = token.split_first() else { return Err(Malformed) };
-    let mut body: Few<u8, 160> = [version].into();
-    body.resize(1 + text.len().div_ceil(4) * 3, 0);
+    let mut body = Few::<u8, BUFFER>::filled(version, 1 + text.len().div_ceil(4) * 3);
     let length = URL_SAFE_NO_PAD.decode_slice(text, &mut body[1..]).map_err(|_| Malformed)?;
     let at = (1 + length).checked_sub(CHECKSUM_BYTES).ok_or(Malformed)?;
     let (body, sum) = body[..=length].split_at(at);

@@ -4,6 +4,7 @@ use core::fmt;
 
 use crate::base::codec::{Decode, Encode, encode_as_integers};
 use crate::base::id::{NodeId, RequestId};
+use crate::base::integers::{IntegerReader, IntegerWriter};
 use crate::base::time::WallTime;
 
 /// The identity under which a node numbers its writes to a key.
@@ -149,21 +150,18 @@ impl Dot {
 }
 
 impl Dot {
-    /// Returns the encoded form of the dot. The counter's fields are small numbers, so encoding them separately takes
-    /// fewer bytes than encoding the whole counter.
-    fn to_integers(self) -> [u64; 5] {
-        let (count, series) = self.in_series();
-        [
-            self.actor.node.0,
-            self.actor.epoch.into(),
-            series >> CHANCE_BITS,
-            series % (1 << CHANCE_BITS),
-            count,
-        ]
+    /// Encodes the dot. The counter's fields are small numbers, so encoding them separately takes fewer bytes than
+    /// encoding the whole counter.
+    #[inline(always)]
+    pub(super) fn write_integers(self, writer: &mut IntegerWriter) {
+        let (Actor { node, epoch }, (count, series)) = (self.actor, self.in_series());
+        writer.put([node.0, epoch.into(), series >> CHANCE_BITS, series % (1 << CHANCE_BITS), count]);
     }
 
-    #[inline]
-    fn from_integers([node, epoch, series, chance, count]: [u64; 5]) -> Option<Dot> {
+    #[inline(always)]
+    pub(super) fn read_integers(reader: &mut IntegerReader) -> Option<Dot> {
+        let (node, epoch) = (reader.integer()?, reader.integer()?);
+        let (series, chance, count) = (reader.integer()?, reader.integer()?, reader.integer()?);
         if series >> (64 - CHANCE_BITS - COUNT_BITS) != 0
             || chance >> CHANCE_BITS != 0
             || count >> COUNT_BITS != 0

@@ -112,7 +112,8 @@ impl Roster {
     /// Iterates over all indices, starting at `first` and wrapping around to index 0.
     pub fn around(&self, first: usize) -> impl Iterator<Item = PeerIndex> {
         let len = self.members.len();
-        (first..len).chain(0..first.min(len)).map(|index| PeerIndex(index as u32))
+        let first = first.min(len);
+        (first..first + len).map(move |at| PeerIndex(if at < len { at } else { at - len } as u32))
     }
 }
 

@@ -216,21 +216,20 @@ impl ClusterView {
         let unknown = unheard.all(|&node| node != me && self.members.index_of(node).is_none());
         holds(unknown, "a node asks only about unknown members")?;
         let first = (self.me.heartbeat as usize).checked_rem(self.members.len()).unwrap_or(0);
-        self.members.around(first).take(LOOKED_AT).map(|index| &self.members[index]).try_for_each(|member| {
-            let node = member.card.node;
-            let found = self.members.get(node).is_some_and(|found| core::ptr::eq(found, member));
-            holds(found, "each member is listed under its own ID")?;
-            let charges = self.charges.get(&node);
+        for index in self.members.around(first).take(LOOKED_AT) {
+            let Peer { card, heartbeat, .. } = &self.members[index];
+            holds(self.members.index_of(card.node) == Some(index), "each member is listed under its own ID")?;
+            let charges = self.charges.get(&card.node);
             holds(
-                self.down.contains(&node) == charges.is_some_and(|charges| charges.convict(count)),
+                self.down.contains(&card.node) == charges.is_some_and(|charges| charges.convict(count)),
                 "a member is down if and only if enough observers accuse it",
             )?;
-            let known = (member.card.generation, member.heartbeat);
             holds(
-                charges.is_none_or(|charges| charges.stand(node, known)),
+                charges.is_none_or(|charges| charges.stand(card.node, (card.generation, *heartbeat))),
                 "no accusation is refuted by a known heartbeat",
-            )
-        })
+            )?;
+        }
+        Ok(())
     }
 
     /// Returns whether `node` is known and is neither down nor suspected by this node.

@@ -182,6 +182,9 @@ impl Timers {
     /// Removes and returns the earliest timer that is due at `now`. Cleanups wait if another input follows: on a slow
     /// disk, a step of a cleanup outlasts its pause, so every input would otherwise have to wait for another step.
     pub fn pop_due(&mut self, now: Instant, is_followed: bool) -> Option<Timer> {
+        if self.fronts().all(|entry| entry.0 > now) {
+            return None;
+        }
         let is_ready = |entry: &&(Instant, Timer)| !(is_followed && entry.1.is_cleanup());
         let fronts = self.queues.iter().filter_map(|queue| queue.keys().find(is_ready));
         let &(at, timer) = fronts.filter(|entry| entry.0 <= now).min()?;

@@ -103,12 +103,12 @@ impl Replicas {
     }
 
     pub(super) fn all(&self) -> Mask {
-        (0..self.nodes.len()).fold(0, |mask, at| mask | (1 << at))
+        ((1u32 << self.nodes.len()) - 1) as Mask
     }
 
     /// Returns the replicas for which `holds` returns true.
     pub fn mask(&self, holds: impl Fn(NodeId) -> bool) -> Mask {
-        self.nodes.iter().filter(|&&node| holds(node)).fold(0, |mask, &node| mask | self.bit(node))
+        (0..).zip(&self.nodes).fold(0, |mask, (at, &node)| mask | Mask::from(holds(node)) << at)
     }
 
     /// Counts the replicas for which `holds` returns true in each replica set, and returns the smallest count.

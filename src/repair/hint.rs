@@ -93,7 +93,7 @@ struct Hint {
 
 impl HintIndex {
     pub(crate) fn len(&self) -> usize {
-        self.targets.values().map(|queue| queue.hints.len()).sum()
+        self.by_age.len()
     }
 
     /// Returns the total size of all hints, in bytes.
@@ -163,20 +163,22 @@ impl HintIndex {
 
     /// Checks the index's invariants.
     pub fn invariants(&self) -> Result<(), Broken> {
-        holds(self.by_age.len() == self.len(), "every hint is in the age index exactly once")?;
+        let mut hints = 0;
+        for queue in self.targets.values() {
+            let bound = queue.hints.len().min(WINDOW_MAX);
+            holds(!queue.hints.is_empty(), "every target has hints")?;
+            holds(queue.in_flight <= bound, "the number of hints in flight is within the window")?;
+            hints += queue.hints.len();
+        }
+        holds(self.len() == hints, "every hint is in the age index exactly once")?;
         holds(
-            self.places.is_empty() == self.targets.is_empty() && self.places.len() <= self.len(),
+            self.places.is_empty() == self.targets.is_empty() && self.places.len() <= hints,
             "every place belongs to a hint",
         )?;
         holds(
             self.targets.is_empty() == (self.bytes == 0),
             "the total size is zero if and only if there are no hints",
-        )?;
-        self.targets.values().try_for_each(|queue| {
-            let bound = queue.hints.len().min(WINDOW_MAX);
-            holds(!queue.hints.is_empty(), "every target has hints")?;
-            holds(queue.in_flight <= bound, "the number of hints in flight is within the window")
-        })
+        )
     }
 
     /// Returns a per-target summary of the hints.

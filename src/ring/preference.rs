@@ -16,17 +16,19 @@ pub fn order(
     zone: &Zone,
     usable: impl Fn(NodeId) -> bool,
 ) -> PerReplica<NodeId> {
-    let mut order: PerReplica<NodeId> = placement.replicas(slot).iter().copied().collect();
     let is_near = |node| placement.member(node).is_some_and(|member| member.site.zone == *zone);
-    // The sort is stable, so replicas of the same rank stay in ring order.
-    order.sort_by_key(|&node| match () {
+    let rank = |node| match () {
         () if node == me => 0,
         () if !usable(node) => 4,
         () if placement.gains(node, slot) => 3,
         () if is_near(node) => 1,
         () => 2,
-    });
-    order
+    };
+    let mut ranked: PerReplica<(u8, NodeId)> =
+        placement.replicas(slot).iter().map(|&node| (rank(node), node)).collect();
+    // The sort is stable, so replicas of the same rank stay in ring order.
+    ranked.sort_by_key(|&(rank, _)| rank);
+    ranked.iter().map(|&(_, node)| node).collect()
 }
 
 /// Returns the next usable node clockwise that can stand in for a replica of `slot`. The node must not share a host

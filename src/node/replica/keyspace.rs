@@ -20,6 +20,7 @@ use crate::base::codec::{self, BorrowDecode, Encode, Malformed};
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::base::time::WallTime;
+use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::repair::refetch::{Part, Place};
 use crate::ring::token::slot_of;
@@ -236,9 +237,20 @@ pub fn decode_value<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, M
     }
 }
 
+/// Decodes only the clock of stored siblings, which is their first field.
+pub fn decode_clock(bytes: &[u8]) -> Result<Clock, Malformed> {
+    codec::decode_prefix(bytes.strip_prefix(&[FORMAT]).ok_or(Malformed)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clock_is_decoded_without_the_rest_of_the_siblings() {
+        let siblings = crate::node::testing::written("value");
+        assert_eq!(decode_clock(&entry(b"k", &siblings).1).as_ref(), Ok(siblings.clock()));
+    }
 
     #[test]
     fn engine_keys_round_trip_and_fall_within_their_ranges() {
