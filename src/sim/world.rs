@@ -30,6 +30,7 @@ pub mod workload;
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
+use std::boxed::Box;
 use std::collections::{BTreeMap, BTreeSet};
 use std::string::String;
 use std::sync::Arc;
@@ -155,9 +156,16 @@ impl<T: fmt::Debug + Hash> Part for T {
 /// Buffers reused across events to avoid allocations.
 #[derive(Clone, Debug, Default)]
 struct Scratch {
-    outbox: Outbox,
+    /// Boxed, because every step takes the outbox out and puts it back.
+    outbox: Option<Box<Outbox>>,
     frame: Vec<u8>,
     effective: Vec<usize>,
+}
+
+impl Scratch {
+    fn outbox(&mut self) -> &mut Outbox {
+        self.outbox.get_or_insert_default()
+    }
 }
 
 /// Adds nothing to the hash: the buffers are empty between events.

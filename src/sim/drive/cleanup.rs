@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::format;
+use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::time::Duration;
@@ -16,14 +17,17 @@ use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::clock;
 
 /// Checks that no member has any leftovers once the cluster has been idle for at most `within`.
-pub fn check(recovered: &Simulation, within: Duration) -> Check {
-    let mut simulation = recovered.clone();
-    simulation.judge.stop_audits();
+pub fn check(recovered: &mut Simulation, within: Duration) -> Check {
+    recovered.with_copy(|simulation| wait(simulation, within))
+}
+
+fn wait(simulation: &mut Simulation, within: Duration) -> Check {
     let began = simulation.world.now();
-    let keys: BTreeSet<&Bytes> = recovered.world.history().iter().map(|operation| &operation.key).collect();
+    let keys = simulation.world.history().iter().map(|operation| &operation.key);
+    let keys: Vec<Bytes> = keys.collect::<BTreeSet<_>>().into_iter().cloned().collect();
     let (mut waited, mut findings) = (Duration::ZERO, Findings::default());
     loop {
-        let first = first_leftover(&simulation, &keys, within);
+        let first = first_leftover(simulation, &keys, within);
         if first.is_none() || waited >= within {
             first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
             return findings
@@ -36,7 +40,7 @@ pub fn check(recovered: &Simulation, within: Duration) -> Check {
 
 fn first_leftover(
     Simulation { world, .. }: &Simulation,
-    keys: &BTreeSet<&Bytes>,
+    keys: &[Bytes],
     within: Duration,
 ) -> Option<Finding> {
     let scenario = world.scenario();
@@ -52,7 +56,7 @@ fn first_leftover(
         world.hosts().iter().filter_map(|host| Some((host, host.node.as_ref().filter(|it| it.is_member())?)));
     members.into_iter().find_map(|(host, node)| {
         let mut reader = node.reader(&host.disk);
-        keys.iter().find_map(|&key| {
+        keys.iter().find_map(|key| {
             let held = reader.read(key).ok().filter(|held| !held.is_empty())?;
             let (kind, what) = match () {
                 () if !node.replicas(key).contains(&node.id()) => ("surplus", "data that has moved"),
@@ -87,9 +91,9 @@ mod tests {
             Simulation::new(Arc::new(Scenario::read(text, "cleanup").expect("a scenario")), 1);
         simulation.run_until(Instant::ZERO + Duration::from_secs(5));
         let within = Duration::from_secs(120);
-        assert!(check(&simulation, within).ok);
+        assert!(check(&mut simulation, within).ok);
         simulation.world.host_mut(1).stop();
-        let stalled = check(&simulation, within);
+        let stalled = check(&mut simulation, within);
         assert!(!stalled.ok && stalled.detail.contains("still has a tombstone"), "{stalled:?}");
     }
 }

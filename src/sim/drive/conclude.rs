@@ -4,9 +4,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use crate::sim::drive::cleanup;
 use crate::sim::drive::heal::Unhealed;
-use crate::sim::drive::service;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::stuck;
 use crate::sim::judge::changes::Changes;
@@ -22,7 +20,8 @@ use crate::sim::world::operation::Class;
 
 /// Why a run ended.
 pub enum Stop {
-    Recovered,
+    /// The cluster has recovered. These checks have run on copies of it.
+    Recovered(Vec<Check>),
     /// The cluster did not recover in time.
     Stuck,
     /// The event limit was reached.
@@ -72,10 +71,9 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
             check::membership::check(judge.membership(), rounds, scenario.nodes[0].gossip_every)
         }),
     );
-    if matches!(stop, Stop::Recovered) {
+    if let Stop::Recovered(of_copies) = stop {
         checks.push(check::indexes::check(world.hosts()));
-        recovery.push(service::check(simulation));
-        recovery.extend(scenario.expect.cleanup.map(|within| cleanup::check(simulation, within)));
+        recovery.extend(of_copies.iter().cloned());
     }
     let (unmeasured, checked): (Vec<Check>, Vec<Check>) = checks.iter().cloned().partition(is_unmeasured);
     let broken = failed(&checked);

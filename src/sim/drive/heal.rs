@@ -71,27 +71,27 @@ impl Heals {
     }
 
     /// Clones the simulation, heals the clone, and checks that it recovers.
-    pub fn heal(&mut self, simulation: &Simulation) -> Result<(), Unhealed> {
-        let world = &simulation.world;
-        let began = world.now();
-        (self.last, self.turns, self.underway) = (began, turns(world), Some(began));
-        let mut clone = simulation.clone();
-        // The clone needs no audits, because the original's judge already audits every promise.
-        clone.judge.stop_audits();
+    pub fn heal(&mut self, simulation: &mut Simulation) -> Result<(), Unhealed> {
+        simulation.with_copy(|clone| self.heal_clone(clone))
+    }
+
+    fn heal_clone(&mut self, clone: &mut Simulation) -> Result<(), Unhealed> {
+        let (began, events) = (clone.world.now(), clone.world.events());
+        (self.last, self.turns, self.underway) = (began, turns(&clone.world), Some(began));
         clone.calm_down();
-        let recovered = recover(&mut clone, began + world.scenario().settle);
+        let recovered = recover(clone, began + clone.world.scenario().settle);
+        let Simulation { world, judge } = &*clone;
         self.clones += 1;
-        self.events += clone.world.events() - world.events();
-        self.slowest = self.slowest.max(clone.world.now().since(began));
-        let Simulation { world, judge } = clone;
+        self.events += world.events() - events;
+        self.slowest = self.slowest.max(world.now().since(began));
         self.underway = None;
         let healed = |reasons: Vec<String>| -> Vec<String> {
             reasons.into_iter().map(|reason| format!("healed at {began}: {reason}")).collect()
         };
-        let (found, ghost) = (probe(&world), judge.ghost());
+        let (found, ghost) = (probe(world), judge.ghost());
         if !recovered {
             let checks = check::liveness(world.scenario(), &found);
-            let why = [judge.violations(), &stuck::explain(&world)].concat();
+            let why = [judge.violations(), &stuck::explain(world)].concat();
             let reasons = healed([failed(&checks), texts(&why)].concat());
             let findings = checks.into_iter().flat_map(|check| check.findings).chain(why).collect();
             return Err(Unhealed { verdict: Verdict::Liveness, reasons, findings });
@@ -259,7 +259,8 @@ mod tests {
             .replace("loss = \"0.5%\"", "loss = \"20%\"");
         // The test tries several seeds and times until a coordinator crashes before its write reaches all replicas.
         let moments = (0..40).map(|at| (at / 4, Duration::from_millis(5_100 + at % 4 * 200)));
-        let unhealed = { moments }.find_map(|(seed, at)| heals().heal(&simulation_of(&text, at, seed)).err());
+        let unhealed =
+            { moments }.find_map(|(seed, at)| heals().heal(&mut simulation_of(&text, at, seed)).err());
         let Unhealed { verdict, reasons, .. } = unhealed.expect("one of the clones should get stuck");
         assert_eq!(verdict, Verdict::Liveness);
         assert!(reasons.iter().all(|reason| reason.starts_with("healed at ")), "{reasons:#?}");
@@ -287,7 +288,7 @@ mod tests {
             (0..10).for_each(|_| assert!(simulation.step().is_some()));
             let mut failing = simulation.clone();
             failing.world.host_mut(1).disk.fail_after(Some(0));
-            heals().heal(&failing).err()
+            heals().heal(&mut failing).err()
         });
         let Unhealed { reasons, .. } = unhealed.expect("one of the clones should get stuck");
         assert!(said(&reasons, "n2"), "{reasons:#?}");
@@ -297,7 +298,7 @@ mod tests {
     #[test]
     fn a_clone_that_loses_an_acknowledged_write_violates_safety() {
         let mut simulation = simulation(SMALL, Duration::from_millis(2_500));
-        assert!(heals().heal(&simulation).is_ok());
+        assert!(heals().heal(&mut simulation).is_ok());
         let made_up = simulation.world.history().iter().find_map(|operation| match &operation.result {
             End::Written { .. } => {
                 let mut made_up = operation.clone();
@@ -309,7 +310,7 @@ mod tests {
         });
         Arc::make_mut(&mut simulation.world.history).push(made_up.expect("the history must contain a write"));
         let Unhealed { verdict, reasons, .. } =
-            heals().heal(&simulation).expect_err("the lost write must be reported");
+            heals().heal(&mut simulation).expect_err("the lost write must be reported");
         assert_eq!(verdict, Verdict::Safety);
         assert!(said(&reasons, "durable: ") && said(&reasons, "lost"), "{reasons:#?}");
     }
@@ -322,7 +323,7 @@ mod tests {
         while simulation.world.now() < Instant::ZERO + Duration::from_secs(10) {
             simulation.step();
             if heals.is_due(&simulation.world) {
-                heals.heal(&simulation).expect("the clone should recover");
+                heals.heal(&mut simulation).expect("the clone should recover");
                 due.push(simulation.world.now().0 / 1_000_000_000);
             }
         }

@@ -17,6 +17,7 @@ use crate::sim::drive::conclude::{Stop, conclude, is_undamaged};
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
+use crate::sim::drive::{cleanup, service};
 use crate::sim::judge::Judge;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::scenario::Scenario;
@@ -146,7 +147,7 @@ impl<'a> Driver<'a> {
             progress(&self.simulation.world);
             if until < calm
                 && self.heals.is_due(&self.simulation.world)
-                && let Err(unhealed) = self.heals.heal(&self.simulation)
+                && let Err(unhealed) = self.heals.heal(&mut self.simulation)
             {
                 return Stop::Unhealed(unhealed);
             }
@@ -154,7 +155,7 @@ impl<'a> Driver<'a> {
                 if recovery.is_complete(&self.simulation.world, until == end)
                     && is_undamaged(&self.simulation)
                 {
-                    return Stop::Recovered;
+                    return Stop::Recovered(self.check_copies());
                 }
                 ask = until + ASK_EVERY;
             }
@@ -162,6 +163,16 @@ impl<'a> Driver<'a> {
                 return Stop::Stuck;
             }
         }
+    }
+
+    /// Runs the checks that continue a recovered cluster in a copy.
+    fn check_copies(&mut self) -> Vec<Check> {
+        let (simulation, mut checks) = (&mut self.simulation, Vec::new());
+        checks.push(service::check(simulation));
+        checks.extend(
+            simulation.world.scenario().expect.cleanup.map(|within| cleanup::check(simulation, within)),
+        );
+        checks
     }
 
     /// Processes all events that are due by `until`. If the run must end before then, returns the reason.

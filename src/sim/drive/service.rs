@@ -34,21 +34,24 @@ const NODES_MAX: usize = 100;
 const REGISTERS: usize = 16;
 
 /// Checks that the nodes of a recovered cluster serve reads and writes.
-pub fn check(recovered: &Simulation) -> Check {
-    let mut simulation = recovered.clone();
-    simulation.judge.stop_audits();
-    let (began, earlier) = (simulation.world.now(), recovered.world.history().len());
+pub fn check(recovered: &mut Simulation) -> Check {
+    recovered.with_copy(serve)
+}
+
+fn serve(simulation: &mut Simulation) -> Check {
+    let (began, earlier) = (simulation.world.now(), simulation.world.history().len());
+    let known = simulation.judge.violations().len();
     let nodes = simulation.world.hosts().len().min(NODES_MAX);
     let strong = simulation.world.scenario().nodes[0].strong.clone();
     let registers =
-        if recovered.world.history().iter().any(|operation| operation.is_strong) { REGISTERS } else { 0 };
+        if simulation.world.history().iter().any(|operation| operation.is_strong) { REGISTERS } else { 0 };
     let plan = ClientPlan { strong, ..plan(nodes, began) };
     simulation.world.employ(plan.clone());
     if registers > 0 {
         let mix = Mix { getset: 1, ..Mix::default() };
         simulation.world.employ(ClientPlan {
             keys: REGISTERS as u64,
-            tags: recovered.world.scenario().clients[0].tags,
+            tags: simulation.world.scenario().clients[0].tags,
             choice: Choice::Sequential,
             mix,
             ..plan
@@ -90,7 +93,7 @@ pub fn check(recovered: &Simulation) -> Check {
             findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
         }
     }
-    let violations = &simulation.judge.violations()[recovered.judge.violations().len()..];
+    let violations = &simulation.judge.violations()[known..];
     violations.iter().for_each(|violation| findings.add(|| violation.clone()));
     findings.conclude("service", format!("{nodes} nodes each served a read and a write after recovery"))
 }
@@ -140,9 +143,9 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_passes_and_the_original_world_is_unchanged() {
-        let simulation = recovered("");
+        let mut simulation = recovered("");
         let before = simulation.state_hash();
-        let check = check(&simulation);
+        let check = check(&mut simulation);
         assert!(check.ok, "{check:?}");
         assert_eq!(simulation.state_hash(), before);
     }
@@ -150,9 +153,9 @@ mod tests {
     #[test]
     fn a_register_that_cannot_be_changed_is_detected() {
         let mut simulation = recovered("mix = { strong = 1 }");
-        assert!(check(&simulation).ok);
+        assert!(check(&mut simulation).ok);
         (1..3).for_each(|node| simulation.world.host_mut(node).stop());
-        let check = check(&simulation);
+        let check = check(&mut simulation);
         assert!(check.findings.iter().any(|finding| finding.kind == "register-stuck"), "{check:?}");
     }
 
@@ -160,7 +163,7 @@ mod tests {
     fn a_node_that_rejects_every_request_is_detected() {
         let mut simulation = recovered("");
         simulation.world.host_mut(1).stop();
-        let check = check(&simulation);
+        let check = check(&mut simulation);
         assert!(!check.ok && check.detail.contains("no read through n2") && check.count == 2, "{check:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! [`Simulation`]: a world and the judge that observes it.
 
 use std::format;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
@@ -95,6 +96,17 @@ impl Simulation {
         }
     }
 
+    /// Runs `act` on a copy, and leaves this simulation unchanged even if `act` panics. The copy has no audits, because
+    /// this simulation's judge already audits every promise. It borrows the history, which is slow to copy.
+    pub fn with_copy<T>(&mut self, act: impl FnOnce(&mut Simulation) -> T) -> T {
+        let mut copy = self.clone();
+        copy.judge.stop_audits();
+        let bookmark = self.world.drop_history();
+        let result = catch_unwind(AssertUnwindSafe(|| act(&mut copy)));
+        self.world.restore_history(&bookmark, copy.world);
+        result.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
     /// Immediately stops all clients, ends all faults and starts all nodes.
     pub fn calm_down(&mut self) {
         self.world.calm_down();
@@ -123,6 +135,24 @@ mod tests {
     use crate::sim::judge::probe::probe;
     use crate::sim::world::operation::Operation;
     use std::vec::Vec;
+
+    #[test]
+    fn a_copy_leaves_the_original_unchanged_even_if_it_panics() {
+        let scenario = Scenario::read(include_str!("../../../tests/sim/small.toml"), "small").expect("valid");
+        let mut simulation = Simulation::new(Arc::new(scenario), 1);
+        while simulation.world.waiting() < 2 {
+            simulation.step().expect("an event should be pending");
+        }
+        let (hash, operations) = (simulation.state_hash(), simulation.world.history().len());
+        let panicked = catch_unwind(AssertUnwindSafe(|| {
+            simulation.with_copy(|copy| {
+                copy.run_until(copy.world.now() + Duration::from_millis(300));
+                assert_eq!(copy.world.history().len(), operations, "planted");
+            });
+        }));
+        assert!(panicked.is_err());
+        assert_eq!(simulation.state_hash(), hash);
+    }
 
     #[test]
     fn only_the_writes_that_never_left_a_removed_member_may_be_lost() {

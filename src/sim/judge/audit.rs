@@ -35,6 +35,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
+use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -109,7 +110,8 @@ impl Audit {
         let logged = |&number: &usize| {
             hosts[number].harmed || stable.clock(number, key).is_some_and(|clock| clock.covers(*dot))
         };
-        let mut left: BTreeSet<usize> = numbers.filter(logged).collect();
+        let mut left = BTreeSet::new();
+        left.extend(numbers.filter(logged));
         if !hinted.is_empty() {
             left.extend((0..hosts.len()).filter(|&number| stable.has_hint(number, hinted, key, *dot)));
         }
@@ -275,14 +277,15 @@ impl DiskCopy {
 /// has gained since the last sweep, so any replica's floor counts. However, floors count only for a value that no
 /// replica still holds: a floor represents deleted data and must not hide a missing copy of a live value.
 fn holders(copies: &[DiskCopy], dot: Dot) -> BTreeSet<usize> {
-    let is_live = copies
-        .iter()
-        .filter(|copy| copy.is_replica && !copy.is_harmed)
-        .any(|copy| copy.held.versions().iter().any(|version| version.dot == dot && version.value.is_some()));
-    let is_swept =
-        |copy: &DiskCopy| !is_live && copy.is_replica && Siblings::missing(copy.floor).clock().covers(dot);
+    let has_value = |copy: &DiskCopy| {
+        copy.held.versions().iter().any(|version| version.dot == dot && version.value.is_some())
+    };
+    let is_live = || copies.iter().any(|copy| copy.is_replica && !copy.is_harmed && has_value(copy));
+    let is_swept = |copy: &DiskCopy| copy.is_replica && Clock::of_floor(copy.floor).covers(dot) && !is_live();
     let counts = |copy: &DiskCopy| copy.is_harmed || copy.held.clock().covers(dot) || is_swept(copy);
-    (0..copies.len()).filter(|&host| counts(&copies[host])).collect()
+    let mut holders = BTreeSet::new();
+    holders.extend((0..copies.len()).filter(|&host| counts(&copies[host])));
+    holders
 }
 
 #[cfg(test)]

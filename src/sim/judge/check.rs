@@ -36,6 +36,7 @@ pub mod membership;
 pub mod placement;
 pub mod provenance;
 pub mod recency;
+pub mod responses;
 pub mod results;
 pub mod sequence;
 pub mod session;
@@ -56,8 +57,12 @@ use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::site::Site;
+use crate::sim::judge::check::context::ContextCheck;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::recency::Quorums;
+use crate::sim::judge::check::siblings::SiblingsCheck;
+use crate::sim::judge::check::visibility::VisibilityCheck;
+use crate::sim::judge::check::writes::KeyCheck;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
 use crate::sim::scenario::Scenario;
@@ -83,12 +88,15 @@ pub fn of_history(
 fn of_replies(cluster: ClusterId, history: &[Operation], quorums: Quorums, ghost: &Ghost) -> Vec<Check> {
     let all = ghost.without_lost(comparable(history, ghost));
     let kept = without_registers(&all);
-    let mut checks = std::vec![
-        provenance::check(history),
-        context::check(cluster, &kept),
-        visibility::check(cluster, &kept),
-        siblings::check(cluster, &kept, quorums)
-    ];
+    let (mut contexts, mut visible) = (ContextCheck::default(), VisibilityCheck::default());
+    let mut siblings = SiblingsCheck::new(quorums);
+    for key in writes::keys(cluster, &kept) {
+        contexts.examine(&key);
+        visible.examine(&key);
+        siblings.examine(&key);
+    }
+    let mut checks =
+        std::vec![provenance::check(history), contexts.conclude(), visible.conclude(), siblings.conclude()];
     checks.extend(types::check(cluster, &without_forked_registers(&all, ghost)));
     checks.extend(lifetime::check(history));
     checks

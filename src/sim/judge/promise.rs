@@ -13,6 +13,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::base::id::{NodeId, Zone};
 use crate::base::site::Site;
 use crate::base::time::Instant;
@@ -69,7 +70,7 @@ impl Places {
         hints: u8,
     ) -> Places {
         let default = nodes[asked].consistency;
-        let (levels, zones) = match options.dw.unwrap_or(default.dw) {
+        let (levels, zones): (Few<Level, 2>, _) = match options.dw.unwrap_or(default.dw) {
             Durability::AsAcknowledged => {
                 // Stand-ins can be in any zone, so W imposes no zone requirement if hints counted towards W.
                 let w = Some(options.w.unwrap_or(default.w)).filter(|_| hints == 0);
@@ -78,13 +79,11 @@ impl Places {
             }
             // With this setting, replicas that have the write only in memory also count towards W, PW and `zones`, so
             // only DW determines which disks must have the write.
-            Durability::Replicas(level) => (Vec::from([level]), 0),
+            Durability::Replicas(level) => ([level].into(), 0),
         };
-        let hosts = replicas.iter().filter_map(|&id| host_of(id));
-        let hosts: Vec<usize> = hosts.filter(|&host| host < nodes.len()).collect();
+        let hosts = || replicas.iter().filter_map(|&id| host_of(id)).filter(|&host| host < nodes.len());
         let of_zone = |zone: &Zone| {
-            let hosts: Vec<usize> =
-                hosts.iter().copied().filter(|&host| nodes[host].site.zone == *zone).collect();
+            let hosts: Vec<usize> = hosts().filter(|&host| nodes[host].site.zone == *zone).collect();
             let enough = (hosts.len() / 2 + 1) as u8;
             Quorum { hosts, enough }
         };
@@ -93,7 +92,7 @@ impl Places {
             quorums.push(of_zone(&nodes[asked].site.zone));
         }
         if levels.contains(&Level::EachQuorum) {
-            let zones: BTreeSet<&Zone> = hosts.iter().map(|&host| &nodes[host].site.zone).collect();
+            let zones: BTreeSet<&Zone> = hosts().map(|host| &nodes[host].site.zone).collect();
             quorums.extend(zones.into_iter().map(of_zone));
         }
         Places { zones, quorums }
@@ -180,9 +179,9 @@ impl Promise {
         if machines < usize::from(*disks) {
             return Some(told(on(*disks), machines));
         }
-        let zones = left.iter().map(|&host| &site(host).zone).collect::<BTreeSet<_>>().len();
-        if zones < usize::from(places.zones) {
-            return Some(told(format!("on disks in {} zones", places.zones), zones));
+        let zones = || left.iter().map(|&host| &site(host).zone).collect::<BTreeSet<_>>().len();
+        if places.zones > 0 && zones() < usize::from(places.zones) {
+            return Some(told(format!("on disks in {} zones", places.zones), zones()));
         }
         let found = |quorum: &Quorum| quorum.hosts.iter().filter(|host| left.contains(host)).count();
         let short = places.quorums.iter().find(|quorum| found(quorum) < usize::from(quorum.enough))?;

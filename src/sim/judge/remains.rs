@@ -6,7 +6,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
-use crate::causal::siblings::{Siblings, SiblingsRef};
+use crate::causal::siblings::Siblings;
 use crate::node::cluster::notes::{self, Notes};
 use crate::node::identity;
 use crate::node::replica::store::Store;
@@ -161,9 +161,7 @@ impl DurableLog {
         // An error means that the log is damaged, so nothing more can be read from it.
         let _ = self.0.read(&mut Durable::of(disk), |position, engine_key, value| {
             if let Some((_, key)) = keyspace::parse_data_key(engine_key) {
-                let clock =
-                    |value| keyspace::decode_value(value).map(|held: SiblingsRef| held.clock().clone());
-                let clock = value.map(|value| clock(value).unwrap_or_default());
+                let clock = value.map(|value| keyspace::decode_clock(value).unwrap_or_default());
                 each(Logged { position, key, hint_for: None, clock });
             } else if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
                 let clock = value.map(|value| hint_store::clock(value).unwrap_or_default());

@@ -8,11 +8,13 @@ mod content;
 pub mod durable;
 mod faulty;
 mod inject;
+mod inode;
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use self::content::Content;
+use self::inode::Inode;
 use crate::base::rng::{Ppm, Stream};
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
@@ -55,23 +57,9 @@ pub struct SyncMark {
 enum Covers {
     File {
         inode: u64,
-        content: Content,
     },
     /// A directory sync, with the total number of directory changes that will be durable once the sync completes.
     Names(u64),
-}
-
-#[derive(Clone, Debug, Default, Hash)]
-struct Inode {
-    content: Content,
-    durable: Content,
-    /// The sequence number of the sync that produced `durable`.
-    durable_ordinal: u64,
-    /// Whether a sync of this file has failed. As on Linux, the unwritten pages are then marked clean, so later syncs
-    /// report success without writing those pages (Rebello et al. 2020).
-    sync_failed: bool,
-    /// Whether a fault has changed the contents.
-    is_damaged: bool,
 }
 
 /// An atomic change to the directory.
@@ -151,7 +139,7 @@ impl SimDisk {
 
     /// Returns the total size of all files, in bytes.
     pub fn used(&self) -> u64 {
-        self.names.values().map(|inode| self.inodes[inode].content.len()).sum()
+        self.names.values().map(|inode| self.inodes[inode].content().len()).sum()
     }
 
     /// Returns the percentage of the capacity that is in use, or zero if there is no limit.
@@ -216,13 +204,7 @@ impl SimDisk {
 
     /// Flips one bit in both the visible and durable versions of the file. Returns false if the bit does not exist.
     pub fn flip_bit(&mut self, file: FileName, bit: u64) -> bool {
-        let Some(inode) = self.names.get(&file).and_then(|inode| self.inodes.get_mut(inode)) else {
-            return false;
-        };
-        let flipped = inode.content.flip_bit(bit);
-        inode.durable.flip_bit(bit);
-        inode.is_damaged |= flipped;
-        flipped
+        self.inode_mut(file).is_ok_and(|inode| inode.flip_bit(bit))
     }
 
     /// Returns whether a fault has changed the contents of any file.
@@ -268,11 +250,14 @@ impl SimDisk {
             }
             return Err(DiskError::Io);
         }
+        self.next_ordinal += 1;
         let covers = match inode {
-            Some(inode) => Covers::File { inode, content: self.inodes[&inode].content.clone() },
+            Some(inode) => {
+                self.inodes.get_mut(&inode).expect("the file exists").begin_sync(self.next_ordinal);
+                Covers::File { inode }
+            }
             None => Covers::Names(self.durable_changes + self.name_changes.len() as u64),
         };
-        self.next_ordinal += 1;
         Ok(SyncMark { epoch: self.epoch, ordinal: self.next_ordinal, covers })
     }
 
@@ -282,14 +267,10 @@ impl SimDisk {
             return;
         }
         match mark.covers {
-            Covers::File { inode, content } => {
-                // The sync has no effect if the file has been removed, or if a later sync completed first.
-                if let Some(inode) = self.inodes.get_mut(&inode)
-                    && inode.durable_ordinal < mark.ordinal
-                    && !inode.sync_failed
-                {
-                    inode.durable = content;
-                    inode.durable_ordinal = mark.ordinal;
+            Covers::File { inode } => {
+                // The file may have been removed.
+                if let Some(inode) = self.inodes.get_mut(&inode) {
+                    inode.finish_sync(mark.ordinal);
                 }
             }
             Covers::Names(changes) => {
@@ -320,11 +301,7 @@ impl SimDisk {
         self.names = self.durable_names.clone();
         self.forget_unnamed();
         for inode in self.inodes.values_mut() {
-            if unsynced == Unsynced::Torn && !inode.sync_failed {
-                inode.durable = inode.content.torn(&inode.durable, || rng.chance(half));
-            }
-            inode.content = inode.durable.clone();
-            inode.sync_failed = false;
+            inode.lose_power((unsynced == Unsynced::Torn).then_some(|| rng.chance(half)));
         }
         if unsynced == Unsynced::Torn && self.capacity.is_none() {
             self.lay_out_logs(rng);
@@ -336,10 +313,8 @@ impl SimDisk {
     /// Pads the commit logs with zeros, as if the driver had preallocated space for later writes.
     fn lay_out_logs(&mut self, rng: &mut Stream) {
         for (_, number) in self.names.iter().filter(|(file, _)| file.kind == FileKind::Wal) {
-            let zeros = std::vec![0; rng.below(4) as usize * 1_000];
             let inode = self.inodes.get_mut(number).expect("every directory entry refers to a file");
-            inode.durable.append(&zeros);
-            inode.content.append(&zeros);
+            inode.preallocate(rng.below(4) as usize * 1_000);
         }
     }
 
@@ -348,12 +323,12 @@ impl SimDisk {
     }
 
     fn content(&self, file: FileName) -> Result<&Content, DiskError> {
-        Ok(&self.inodes[&self.inode(file)?].content)
+        Ok(self.inodes[&self.inode(file)?].content())
     }
 
-    fn content_mut(&mut self, file: FileName) -> Result<&mut Content, DiskError> {
+    fn inode_mut(&mut self, file: FileName) -> Result<&mut Inode, DiskError> {
         let inode = self.inode(file)?;
-        Ok(&mut self.inodes.get_mut(&inode).expect("every directory entry refers to a file").content)
+        Ok(self.inodes.get_mut(&inode).expect("every directory entry refers to a file"))
     }
 
     fn alive(&self) -> Result<(), DiskError> {
@@ -375,7 +350,7 @@ impl SimDisk {
         &mut self,
         file: FileName,
         len: usize,
-        write: impl FnOnce(&mut Content, usize),
+        write: impl FnOnce(&mut Inode, usize),
     ) -> Result<u64, DiskError> {
         self.alive()?;
         let fate = self.mutate().and_then(|()| self.faulty.ask(Asked::Write));
@@ -393,9 +368,9 @@ impl SimDisk {
         };
         self.cost.appends += 1;
         self.cost.append_bytes += len as u64;
-        let content = self.content_mut(file).map_err(|_| DiskError::Io)?;
-        let offset = content.len();
-        write(content, len);
+        let inode = self.inode_mut(file).map_err(|_| DiskError::Io)?;
+        let offset = inode.content().len();
+        write(inode, len);
         fate.map(|()| offset)
     }
 
@@ -438,19 +413,19 @@ impl Disk for SimDisk {
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
-        self.extend(file, data.len(), |content, len| content.append(&data[..len]))
+        self.extend(file, data.len(), |inode, len| inode.append(&data[..len]))
     }
 
     /// Appends zeros, which use almost no memory. A simulated disk does not compress anything.
     fn pad(&mut self, file: FileName, len: usize, _seed: u64) -> Result<u64, DiskError> {
-        self.extend(file, len, Content::append_zeros)
+        self.extend(file, len, Inode::append_zeros)
     }
 
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
         self.mutate()?;
-        let content = self.content_mut(file)?;
-        assert!(len <= content.len(), "truncation must not extend a file");
-        content.truncate(len);
+        let inode = self.inode_mut(file)?;
+        assert!(len <= inode.content().len(), "truncation must not extend a file");
+        inode.truncate(len);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 //! Events are ordered by virtual time, with ties broken by scheduling order. There are no ticks: time jumps from event
 //! to event.
 
-use core::cmp::Ordering;
+use core::cmp::Reverse;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use std::collections::BinaryHeap;
@@ -11,39 +11,63 @@ use std::vec::Vec;
 
 use crate::base::time::Instant;
 
+/// The number of bits that identify a cell. The remaining 40 bits of a word count the events of a run.
+const CELL_BITS: u32 = 24;
+
+/// The heap holds only tickets, because it moves and compares several of its entries for each event.
 #[derive(Clone)]
 pub struct Queue<E> {
-    heap: BinaryHeap<Entry<E>>,
+    heap: BinaryHeap<Reverse<Ticket>>,
+    cells: Vec<Option<E>>,
+    vacant: Vec<usize>,
     /// The number of events scheduled so far.
     scheduled: u64,
 }
 
-#[derive(Clone, Debug, Hash)]
-#[expect(
-    clippy::derived_hash_with_manual_eq,
-    reason = "only times and sequence numbers are compared; the hash also covers the event"
-)]
-struct Entry<E> {
-    at: Instant,
-    sequence: u64,
-    event: E,
+/// An event's time, its position in scheduling order and its cell, from the highest bits to the lowest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Ticket(u128);
+
+impl Ticket {
+    fn new(at: Instant, place: u64, cell: usize) -> Ticket {
+        assert!(cell >> CELL_BITS == 0 && place >> (u64::BITS - CELL_BITS) == 0, "too many events");
+        Ticket(u128::from(at.0) << u64::BITS | u128::from(place << CELL_BITS | cell as u64))
+    }
+
+    fn at(self) -> Instant {
+        Instant((self.0 >> u64::BITS) as u64)
+    }
+
+    fn place(self) -> u64 {
+        self.0 as u64 >> CELL_BITS
+    }
+
+    fn cell(self) -> usize {
+        self.0 as usize % (1 << CELL_BITS)
+    }
 }
 
 impl<E> Default for Queue<E> {
     fn default() -> Queue<E> {
-        Queue { heap: BinaryHeap::new(), scheduled: 0 }
+        Queue { heap: BinaryHeap::new(), cells: Vec::new(), vacant: Vec::new(), scheduled: 0 }
     }
 }
 
 impl<E> Queue<E> {
+    #[inline]
     pub fn schedule(&mut self, at: Instant, event: E) {
-        self.heap.push(Entry { at, sequence: self.scheduled, event });
+        let cell = self.vacant.pop().unwrap_or_else(|| {
+            self.cells.push(None);
+            self.cells.len() - 1
+        });
+        self.cells[cell] = Some(event);
+        self.heap.push(Reverse(Ticket::new(at, self.scheduled, cell)));
         self.scheduled += 1;
     }
 
     /// Returns the time of the next event.
     pub fn next_at(&self) -> Option<Instant> {
-        self.heap.peek().map(|entry| entry.at)
+        self.heap.peek().map(|ticket| ticket.0.at())
     }
 
     /// Returns the number of events scheduled so far.
@@ -53,58 +77,37 @@ impl<E> Queue<E> {
 
     /// Returns the next event's 0-based position in scheduling order.
     pub fn next_place(&self) -> Option<u64> {
-        self.heap.peek().map(|entry| entry.sequence)
+        self.heap.peek().map(|ticket| ticket.0.place())
     }
 
     /// Returns the next event and its time, leaving the event in the queue.
     pub fn peek(&self) -> Option<(Instant, &E)> {
-        self.heap.peek().map(|entry| (entry.at, &entry.event))
+        self.heap.peek().map(|ticket| (ticket.0.at(), self.event(ticket.0)))
     }
 
     /// Removes the next event and returns it with its time.
+    #[inline]
     pub fn pop(&mut self) -> Option<(Instant, E)> {
-        self.heap.pop().map(|entry| (entry.at, entry.event))
+        let Reverse(ticket) = self.heap.pop()?;
+        self.vacant.push(ticket.cell());
+        Some((ticket.at(), self.cells[ticket.cell()].take().expect("every ticket has an event")))
     }
-}
 
-impl<E> Entry<E> {
-    fn key(&self) -> (Instant, u64) {
-        (self.at, self.sequence)
-    }
-}
-
-/// The order is reversed because the standard library's heap is a max-heap.
-impl<E> Ord for Entry<E> {
-    fn cmp(&self, other: &Entry<E>) -> Ordering {
-        other.key().cmp(&self.key())
-    }
-}
-
-impl<E> PartialOrd for Entry<E> {
-    fn partial_cmp(&self, other: &Entry<E>) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<E> PartialEq for Entry<E> {
-    fn eq(&self, other: &Entry<E>) -> bool {
-        self.key() == other.key()
-    }
-}
-
-impl<E> Eq for Entry<E> {}
-
-impl<E> Queue<E> {
     /// Returns all events in chronological order.
     pub fn in_order(&self) -> impl Iterator<Item = (Instant, &E)> {
-        self.sorted().into_iter().map(|entry| (entry.at, &entry.event))
+        self.sorted().into_iter().map(|(at, _, event)| (at, event))
     }
 
-    /// Returns the entries in chronological order. Two heaps with the same entries may store them in different orders.
-    fn sorted(&self) -> Vec<&Entry<E>> {
-        let mut entries: Vec<&Entry<E>> = self.heap.iter().collect();
-        entries.sort_unstable_by_key(|entry| entry.key());
-        entries
+    fn event(&self, ticket: Ticket) -> &E {
+        self.cells[ticket.cell()].as_ref().expect("every ticket has an event")
+    }
+
+    /// Returns each event with its time and its position in scheduling order. Two queues with the same events may store
+    /// them in different orders.
+    fn sorted(&self) -> Vec<(Instant, u64, &E)> {
+        let mut tickets: Vec<Ticket> = self.heap.iter().map(|ticket| ticket.0).collect();
+        tickets.sort_unstable();
+        tickets.into_iter().map(|ticket| (ticket.at(), ticket.place(), self.event(ticket))).collect()
     }
 }
 

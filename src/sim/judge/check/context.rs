@@ -27,38 +27,43 @@ use crate::causal::clock::Clock;
 use crate::causal::context::open;
 use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::judge::check::keys::by_key;
-use crate::sim::world::operation::{End, Operation};
+use crate::sim::judge::check::writes::{KeyCheck, Writes};
+use crate::sim::world::operation::Operation;
 
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
-    let mut findings = Findings::default();
-    let mut contexts = 0;
-    for operations in by_key(history).into_values() {
-        let dots = Dots::of(&operations);
+    ContextCheck::default().run(cluster, history)
+}
+
+#[derive(Default)]
+pub struct ContextCheck {
+    findings: Findings,
+    contexts: u64,
+}
+
+impl KeyCheck for ContextCheck {
+    fn examine(&mut self, key: &Writes) {
         // Some dots belong to no write in the history: deleting a counter uses more than one dot, and nodes delete
         // expired values automatically.
-        let has_more = operations.iter().any(|one| one.kind.is_edit() || one.lifetime.is_some());
-        for operation in operations {
-            let (End::Found { context, .. } | End::Written { context, .. }) = &operation.result else {
-                continue;
-            };
-            if context.is_empty() {
-                continue;
-            }
-            contexts += 1;
-            let Ok(clock) = open(cluster, &operation.key, context) else {
+        let has_more = key.operations.iter().any(|one| one.kind.is_edit() || one.lifetime.is_some());
+        for (operation, clock) in key.responses() {
+            self.contexts += 1;
+            let Some(clock) = clock else {
                 let text = || format!("{operation} returned an invalid context");
-                findings.add(|| Finding::new("forged", text()).by(operation));
+                self.findings.add(|| Finding::new("forged", text()).by(operation));
                 continue;
             };
-            let wrong = wrong_dot(cluster, operation, &clock, &dots)
-                .or_else(|| unwritten(operation, &clock, &dots, has_more));
+            let wrong = wrong_dot(key.cluster, operation, clock, key.dots())
+                .or_else(|| unwritten(operation, clock, key.dots(), has_more));
             if let Some(wrong) = wrong {
-                findings.add(|| wrong);
+                self.findings.add(|| wrong);
             }
         }
     }
-    findings.conclude("context", format!("{contexts} contexts, each covering what its client has seen"))
+
+    fn conclude(self) -> Check {
+        let looked_at = format!("{} contexts, each covering what its client has seen", self.contexts);
+        self.findings.conclude("context", looked_at)
+    }
 }
 
 /// Compares a write's response context with the context that the write carried.
@@ -104,7 +109,7 @@ mod tests {
     use crate::causal::context::seal;
     use crate::causal::dot::Dot;
     use crate::sim::judge::check::sample::{ACTOR, CLUSTER, Sample};
-    use crate::sim::world::operation::Kind;
+    use crate::sim::world::operation::{End, Kind};
 
     fn clock(counters: &[u64]) -> Clock {
         let mut clock = Clock::EMPTY;

@@ -5,24 +5,20 @@
 //! have to store each dot separately. Such a clock would be slow, and the checks compare many clocks.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::causal::clock::Clock;
-use crate::causal::context;
 use crate::causal::dot::{Actor, Dot};
+use crate::sim::judge::check::responses::responses;
 use crate::sim::world::operation::{End, Operation};
 
 /// Returns the successful reads, each with its response clock. Reads without a context are omitted, because they do not
 /// show which writes they observed.
-pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a Operation, Clock)> {
-    let seen = |&operation: &&'a Operation| match &operation.result {
-        End::Found { context, .. } if !context.is_empty() => {
-            Some((operation, context::open(cluster, &operation.key, context).ok()?))
-        }
-        _ => None,
-    };
-    operations.iter().filter_map(seen).collect()
+pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a Operation, Rc<Clock>)> {
+    let reads = operations.iter().copied().filter(|operation| matches!(operation.result, End::Found { .. }));
+    responses(cluster, reads).filter_map(|(read, clock)| Some((read, clock?))).collect()
 }
 
 /// The sorted counters of the known writes, grouped by actor.
@@ -36,15 +32,21 @@ impl Dense {
     }
 
     /// Like [`Dense::of_key`], for callers that already have the result of [`reads`].
-    pub fn with_reads(operations: &[&Operation], reads: &[(&Operation, Clock)]) -> Dense {
+    pub fn with_reads(operations: &[&Operation], reads: &[(&Operation, Rc<Clock>)]) -> Dense {
         let acknowledged = operations.iter().filter_map(|operation| operation.dot());
-        let shown = reads.iter().flat_map(|(_, seen)| seen.entries().iter().chain(seen.cloud()).copied());
+        let clocks = reads.chunk_by(|one, next| Rc::ptr_eq(&one.1, &next.1)).map(|same| &same[0].1);
+        let shown = clocks.flat_map(|seen| seen.entries().iter().chain(seen.cloud()).copied());
         Dense::of(acknowledged.chain(shown))
     }
 
     fn of(dots: impl Iterator<Item = Dot>) -> Dense {
         let mut all = Dense::default();
-        dots.for_each(|dot| all.0.entry(dot.actor).or_default().push(dot.counter));
+        dots.for_each(|dot| {
+            let counters = all.0.entry(dot.actor).or_default();
+            if counters.last() != Some(&dot.counter) {
+                counters.push(dot.counter);
+            }
+        });
         for counters in all.0.values_mut() {
             counters.sort_unstable();
             counters.dedup();

@@ -1,6 +1,7 @@
 //! Groups a history by key.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -36,13 +37,13 @@ pub struct Answers<'a> {
     pub writes: Vec<(Instant, Dot, &'a Operation)>,
     /// Reads, sorted by start time, each with a clock covering the writes it observed. A read observes a write if its
     /// response context covers the write's dot.
-    pub reads: Vec<(&'a Operation, Clock)>,
+    pub reads: Vec<(&'a Operation, Rc<Clock>)>,
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
     /// so it replaces everything that its coordinator holds. A plain write is omitted if it overlaps another write,
     /// which may have replaced the plain write's version before the plain write completed. A write that a stand-in
     /// coordinated after a delete is also omitted: if the key has been swept, no replica has a version to report, and a
     /// stand-in has no floor that would cover the earlier writes.
-    pub plain: Vec<(&'a Operation, Clock)>,
+    pub plain: Vec<(&'a Operation, Rc<Clock>)>,
 }
 
 impl<'a> Answers<'a> {
@@ -55,7 +56,10 @@ impl<'a> Answers<'a> {
         let has_removals =
             operations.iter().any(|one| matches!(one.kind, Kind::Srem | Kind::Hdel | Kind::Expire));
         let dense = Dense::with_reads(operations, &answers.reads);
-        answers.reads.iter_mut().for_each(|(_, seen)| *seen = dense.clock(seen));
+        for same in answers.reads.chunk_by_mut(|one, next| Rc::ptr_eq(&one.1, &next.1)) {
+            let renumbered = Rc::new(dense.clock(&same[0].1));
+            same.iter_mut().for_each(|(_, seen)| *seen = renumbered.clone());
+        }
         for &operation in operations {
             let (End::Written { dot, context, .. }, Some(end)) = (&operation.result, operation.end) else {
                 continue;
@@ -66,11 +70,11 @@ impl<'a> Answers<'a> {
                 && !has_removals
                 // If the value expires during the write, a node may delete it and leave nothing to write again.
                 && operation.lifetime.is_none_or(|lifetime| end.0 < lifetime.sure_until_ns)
-                && alone.contains(&operation.start)
+                && alone.binary_search(&operation.start).is_ok()
                 && !(dot.actor.is_guest() && first_delete.is_some_and(|first| first < operation.start))
                 && let Ok(seen) = context::open(cluster, &operation.key, context)
             {
-                answers.plain.push((operation, dense.clock(&seen)));
+                answers.plain.push((operation, Rc::new(dense.clock(&seen))));
             }
         }
         answers.writes.sort_by_key(|write| (write.0, write.1));
@@ -79,8 +83,8 @@ impl<'a> Answers<'a> {
     }
 }
 
-/// Returns the start times of the writes that did not overlap another write and were not retried.
-fn alone(operations: &[&Operation]) -> BTreeSet<Instant> {
+/// Returns the sorted start times of the writes that did not overlap another write and were not retried.
+fn alone(operations: &[&Operation]) -> Vec<Instant> {
     // The response to a retry does not show what the first attempt replaced, so retried writes are omitted.
     let mut tries = BTreeMap::new();
     for request in operations.iter().filter_map(|operation| operation.request) {
@@ -94,11 +98,11 @@ fn alone(operations: &[&Operation]) -> BTreeSet<Instant> {
     writes.sort_unstable();
     let retried = operations.iter().filter(|one| one.request.is_some_and(|request| tries[&request] > 1));
     let retried: BTreeSet<Instant> = retried.map(|operation| operation.start).collect();
-    let (mut alone, mut latest) = (BTreeSet::new(), Instant::ZERO);
+    let (mut alone, mut latest) = (Vec::new(), Instant::ZERO);
     for (at, &(start, end)) in writes.iter().enumerate() {
         if latest <= start && !retried.contains(&start) && writes.get(at + 1).is_none_or(|next| next.0 >= end)
         {
-            alone.insert(start);
+            alone.push(start);
         }
         latest = latest.max(end);
     }

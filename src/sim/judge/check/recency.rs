@@ -16,6 +16,7 @@
 //! value, because a later write may have replaced it. The read-your-writes guarantee is a special case of recency.
 
 use std::format;
+use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
@@ -157,8 +158,12 @@ pub fn check_some(
     let (rules, mut reads) = (Rule::all(quorums, periods), 0);
     for operations in by_key(history).into_values() {
         let answers = Answers::of(cluster, &operations);
-        let mut knowing: Vec<(&Operation, &Clock)> =
-            answers.reads.iter().chain(&answers.plain).map(|(operation, seen)| (*operation, seen)).collect();
+        let mut knowing: Vec<(&Operation, &Clock)> = answers
+            .reads
+            .iter()
+            .chain(&answers.plain)
+            .map(|(operation, seen)| (*operation, &**seen))
+            .collect();
         knowing.retain(|(operation, _)| counts(operation));
         knowing.sort_by_key(|(operation, _)| operation.start);
         reads += knowing.len();
@@ -175,7 +180,7 @@ pub fn check_some(
 struct Ended<'a> {
     at: Instant,
     replicas: u8,
-    known: Clock,
+    known: Rc<Clock>,
     operation: &'a Operation,
 }
 
@@ -193,7 +198,7 @@ fn check_key(
         Ended {
             at: at + quorums.within(),
             replicas: rule.count(operation, Quorums::known_to),
-            known,
+            known: Rc::new(known),
             operation,
         }
     });
@@ -211,7 +216,10 @@ fn check_key(
     knowing.retain(|&(read, seen)| {
         while let Some(earlier) = next.next_if(|earlier| earlier.at < read.start) {
             let replicas = usize::from(earlier.replicas).min(n);
-            required[1..=replicas].iter_mut().for_each(|required| required.join(&earlier.known));
+            // The clock for a lower count covers those for all higher counts.
+            if replicas > 0 && !required[replicas].descends(&earlier.known) {
+                required[1..=replicas].iter_mut().for_each(|required| required.join(&earlier.known));
+            }
         }
         let fewest = n + 1 - usize::from(rule.count(read, Quorums::of)).min(n);
         if required.get(fewest).is_none_or(|required| seen.descends(required)) {

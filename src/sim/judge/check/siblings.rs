@@ -20,61 +20,86 @@
 //! link two attempts to the same request only if it has received both, so the first attempt's version may appear unless
 //! the read reaches one of the replicas that acknowledged the retry.
 
-use core::cell::LazyCell;
 use std::format;
 use std::string::ToString;
 use std::vec::Vec;
 
+use crate::base::few::Few;
 use crate::base::id::ClusterId;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
-use crate::causal::context;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::recency::Quorums;
-use crate::sim::judge::check::writes::{Write, Writes, keys};
+use crate::sim::judge::check::writes::{KeyCheck, Write, Writes, keys};
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{End, Operation};
 
 /// Checks the siblings that reads returned.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
-    let mut findings = Findings::default();
-    let (mut values, mut reads, mut most) = (0, 0, 0);
-    for key in keys(cluster, history).values() {
-        for read in &key.operations {
-            let End::Found { values: found, context, .. } = &read.result else { continue };
-            (values, most) = (values + found.len(), most.max(found.len()));
-            reads += u64::from(found.len() > 1);
+    SiblingsCheck::new(quorums).run(cluster, history)
+}
+
+pub struct SiblingsCheck {
+    quorums: Quorums,
+    findings: Findings,
+    values: usize,
+    /// The number of reads that found siblings.
+    reads: u64,
+    most: usize,
+}
+
+impl SiblingsCheck {
+    pub fn new(quorums: Quorums) -> SiblingsCheck {
+        SiblingsCheck { quorums, findings: Findings::default(), values: 0, reads: 0, most: 0 }
+    }
+}
+
+impl KeyCheck for SiblingsCheck {
+    fn examine(&mut self, key: &Writes) {
+        if !key.is_plain() {
+            return;
+        }
+        let SiblingsCheck { quorums, findings, values, reads, most } = self;
+        let (mut responses, no_clock) = (key.responses().peekable(), Clock::EMPTY);
+        for &read in &key.operations {
+            let clock = responses.next_if(|response| core::ptr::eq(response.0, read));
+            let End::Found { values: found, .. } = &read.result else { continue };
+            (*values, *most) = (*values + found.len(), found.len().max(*most));
+            *reads += u64::from(found.len() > 1);
             if key.remembers && (1..found.len()).any(|at| found[..at].contains(&found[at])) {
                 findings.add(|| Finding::new("twice", "the same value twice".into()).found_by(read));
             }
-            let shown: Vec<usize> = found.iter().filter_map(|value| key.putter(value)).collect();
-            let clock = LazyCell::new(|| context::open(cluster, &read.key, context).unwrap_or_default());
+            let shown: Few<usize, 4> = found.iter().filter_map(|value| key.putter(value)).collect();
+            let clock = clock.and_then(|(_, clock)| clock).unwrap_or(&no_clock);
             let end = read.end.unwrap_or(Instant(u64::MAX));
             let is_exempt = |write: &Write| write.is_retried && !quorums.is_known(write.operation, read);
-            key.judge(&shown, &is_exempt, end, &clock, &mut |wrong| findings.add(|| wrong.found_by(read)));
+            key.judge(&shown, &is_exempt, end, clock, &mut |wrong| findings.add(|| wrong.found_by(read)));
         }
     }
-    let looked_at = format!(
-        "{values} values read, none of them replaced earlier; {reads} reads found siblings, at most {most}, all \
-         concurrent"
-    );
-    findings.conclude("siblings", looked_at)
+
+    fn conclude(self) -> Check {
+        let SiblingsCheck { findings, values, reads, most, .. } = self;
+        let looked_at = format!(
+            "{values} values read, none of them replaced earlier; {reads} reads found siblings, at most {most}, all \
+             concurrent"
+        );
+        findings.conclude("siblings", looked_at)
+    }
 }
 
 /// Checks the values stored on the nodes at the end of the run.
 pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
-    let keys = keys(cluster, history);
     let mut findings = Findings::default();
     let (mut values, mut most) = (0, 0);
-    for (&name, key) in &keys {
-        let Some(held) = probe.keys.get(name).map(Key::merged) else { continue };
+    for key in keys(cluster, history).filter(Writes::is_plain) {
+        let Some(held) = probe.keys.get(key.name).map(Key::merged) else { continue };
         let standing = || held.versions().iter().filter(|version| version.value.is_some());
         (values, most) = (values + standing().count(), most.max(standing().count()));
         let writes = standing()
             .filter_map(|version| key.by_dot(version.dot).or_else(|| key.putter(version.value.as_ref()?)));
-        let (shown, clock): (Vec<usize>, _) = (writes.collect(), LazyCell::new(|| held.clock().clone()));
-        key.judge(&shown, &|_| false, Instant(u64::MAX), &clock, &mut |wrong| {
-            findings.add(|| wrong.held_in(name));
+        let shown: Vec<usize> = writes.collect();
+        key.judge(&shown, &|_| false, Instant(u64::MAX), held.clock(), &mut |wrong| {
+            findings.add(|| wrong.held_in(key.name));
         });
     }
     let looked_at =
@@ -85,12 +110,12 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
 impl Writes<'_> {
     /// Checks the versions in `shown`, which a response returned as siblings at time `end`. `clock` is the clock in
     /// that response's context.
-    fn judge<F: FnOnce() -> Clock>(
+    fn judge(
         &self,
         shown: &[usize],
         is_exempt: &dyn Fn(&Write) -> bool,
         end: Instant,
-        clock: &LazyCell<Clock, F>,
+        clock: &Clock,
         found: &mut dyn FnMut(Finding),
     ) {
         let name = |write: &Write| match &write.operation.value {

@@ -19,10 +19,9 @@ use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::causal::clock::Clock;
-use crate::causal::context;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::judge::check::writes::{Known, Write, Writes, keys};
+use crate::sim::judge::check::writes::{KeyCheck, Known, Write, Writes};
 use crate::sim::world::operation::{End, Operation};
 
 /// The puts whose values a read may still have to return. All other puts have been replaced by writes that nearly every
@@ -34,34 +33,45 @@ struct Standing {
 }
 
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
-    let mut findings = Findings::default();
-    let mut reads = 0;
-    for key in keys(cluster, history).values() {
+    VisibilityCheck::default().run(cluster, history)
+}
+
+#[derive(Default)]
+pub struct VisibilityCheck {
+    findings: Findings,
+    reads: u64,
+}
+
+impl KeyCheck for VisibilityCheck {
+    fn examine(&mut self, key: &Writes) {
+        if !key.is_plain() {
+            return;
+        }
         let mut standing = Standing { puts: key.puts().collect(), replaced_by: BTreeMap::new() };
         let expires = key.writes.iter().any(|write| write.operation.lifetime.is_some());
-        for read in &key.operations {
-            let (End::Found { context, values, is_deleted, .. }, Some(end)) = (&read.result, read.end) else {
+        for (read, clock) in key.responses() {
+            let (End::Found { values, is_deleted, .. }, Some(end), Some(clock)) =
+                (&read.result, read.end, clock)
+            else {
                 continue;
             };
-            let clock = context::open(cluster, &read.key, context);
-            if let Some(clock) = clock.ok().filter(|_| !context.is_empty()) {
-                reads += 1;
-                let known =
-                    Known { clock: &clock, end, anonymous: key.dots.may_cover_unknown(&clock, end), values };
-                standing.check(key, read, &known, &mut findings);
-                check_covered(key, read, &clock, &mut findings);
-                if *is_deleted && !values.is_empty() && !expires && !key.may_have_tombstone(&known) {
-                    let text = || {
-                        format!(
-                            "{read} reported the key as deleted, but observed no delete that still stands"
-                        )
-                    };
-                    findings.add(|| Finding::new("false-tombstone", text()).by(read));
-                }
+            self.reads += 1;
+            let known = Known { clock, end, anonymous: key.dots().may_cover_unknown(clock, end), values };
+            standing.check(key, read, &known, &mut self.findings);
+            check_covered(key, read, clock, &mut self.findings);
+            if *is_deleted && !values.is_empty() && !expires && !key.may_have_tombstone(&known) {
+                let text = || {
+                    format!("{read} reported the key as deleted, but observed no delete that still stands")
+                };
+                self.findings.add(|| Finding::new("false-tombstone", text()).by(read));
             }
         }
     }
-    findings.conclude("visibility", format!("{reads} reads, each returning every value its context covers"))
+
+    fn conclude(self) -> Check {
+        let looked_at = format!("{} reads, each returning every value its context covers", self.reads);
+        self.findings.conclude("visibility", looked_at)
+    }
 }
 
 impl Standing {
@@ -76,8 +86,7 @@ impl Standing {
         let Standing { puts, replaced_by } = self;
         // Puts are sorted by start time.
         let begun = puts.partition_point(|number| key.writes[*number].operation.start <= known.end);
-        let later = puts.split_off(begun);
-        puts.retain(|&number| {
+        let replaced = puts.extract_if(..begun, |&mut number| {
             let by = check_put(key, number, read, known, findings).map(|by| by.operation);
             // If a write was acknowledged before this read started, nearly all later reads observe the write and need
             // not return the value that it replaced.
@@ -87,9 +96,9 @@ impl Standing {
                 let highest = replaced_by.entry(actor).or_default();
                 *highest = counter.max(*highest);
             }
-            by.is_none()
+            by.is_some()
         });
-        puts.extend(later);
+        replaced.for_each(drop);
     }
 }
 

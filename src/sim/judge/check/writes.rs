@@ -5,7 +5,8 @@
 //! explains a missing version only while its own value stands: whatever replaced the put has also seen that version.
 
 use core::cell::{Cell, OnceCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -17,7 +18,9 @@ use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::sim::judge::check::dots::Dots;
+use crate::sim::judge::check::finding::Check;
 use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::check::responses::responses;
 use crate::sim::world::operation::{Class, End, Operation};
 
 /// The maximum number of superseding writes recorded for each version. The earliest are kept, because later responses
@@ -49,11 +52,13 @@ pub struct Write<'a> {
 
 /// The operations on one key.
 pub struct Writes<'a> {
-    cluster: ClusterId,
+    pub cluster: ClusterId,
+    pub name: &'a Bytes,
     pub operations: Vec<&'a Operation>,
     /// The writes, sorted by start time. All write indices refer to this list.
     pub writes: Vec<Write<'a>>,
-    pub dots: Dots<'a>,
+    dots: OnceCell<Dots<'a>>,
+    responses: OnceCell<Vec<(&'a Operation, Option<Rc<Clock>>)>>,
     /// Whether the store still remembers every request for this key. After [`DONE_MAX`] other requests, the store
     /// treats a retry as a new write, and the value may then appear twice.
     pub remembers: bool,
@@ -70,8 +75,9 @@ pub struct Known<'a> {
     pub values: &'a [Bytes],
 }
 
-/// Returns the writes to each key. Keys that hold convergent types are left to the [`types`](super::types) check.
-pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Writes<'_>> {
+/// Returns the writes to each key, in key order. Checks that take turns on each key share the decoded contexts, and find
+/// the key's operations in the CPU cache.
+pub fn keys(cluster: ClusterId, history: &[Operation]) -> impl Iterator<Item = Writes<'_>> {
     // Records when each request's first attempt started and whether there were other attempts.
     let mut tries: Map<RequestId, (Instant, bool)> = Map::default();
     let counts = |operation: &&Operation| operation.is_write() && operation.class() != Class::Rejected;
@@ -84,25 +90,32 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Write
         });
         (*began, *is_retried) = (write.start.min(*began), !is_first);
     }
-    let first = |write: &Operation| {
-        let first = write.request.and_then(|request| tries.get(&request).copied());
-        first.unwrap_or((write.start, false))
-    };
-    let mut keys = by_key(history);
-    keys.retain(|_, operations| {
-        let is_edited = operations.iter().any(|operation| operation.kind.is_relative());
-        !is_edited && operations.iter().any(|operation| operation.is_write())
-    });
-    let of_key = |operations: Vec<_>| {
+    by_key(history).into_iter().map(move |(name, operations)| {
+        let first = |write: &Operation| {
+            let first = write.request.and_then(|request| tries.get(&request).copied());
+            first.unwrap_or((write.start, false))
+        };
         let named = operations.iter().copied().filter(counts).filter(|write| write.request.is_some()).count();
         let remembers = named <= DONE_MAX;
         let write = |operation| Write::new(operation, first(operation), remembers);
         let mut writes: Vec<Write> = operations.iter().copied().filter(counts).map(write).collect();
         writes.sort_by_key(|write| write.operation.start);
-        let dots = Dots::of(&operations);
-        Writes { cluster, operations, writes, dots, remembers, by_value: OnceCell::new() }
-    };
-    keys.into_iter().map(|(name, operations)| (name, of_key(operations))).collect()
+        let (dots, responses, by_value) = Default::default();
+        Writes { cluster, name, operations, writes, dots, responses, remembers, by_value }
+    })
+}
+
+/// A check that examines one key at a time.
+pub trait KeyCheck: Sized {
+    fn examine(&mut self, key: &Writes);
+
+    fn conclude(self) -> Check;
+
+    /// Runs this check on its own.
+    fn run(mut self, cluster: ClusterId, history: &[Operation]) -> Check {
+        keys(cluster, history).for_each(|key| self.examine(&key));
+        self.conclude()
+    }
 }
 
 /// Returns whether a key may still hold a write's version. `values` omits tombstones and expired values.
@@ -111,6 +124,24 @@ pub fn may_stand(write: &Operation, values: &[Bytes]) -> bool {
 }
 
 impl<'a> Writes<'a> {
+    /// Returns whether the key has been written and holds only plain values. The [`types`](super::types) check covers
+    /// the keys that have been edited.
+    pub fn is_plain(&self) -> bool {
+        let is_edited = self.operations.iter().any(|operation| operation.kind.is_relative());
+        !is_edited && self.operations.iter().any(|operation| operation.is_write())
+    }
+
+    pub fn dots(&self) -> &Dots<'a> {
+        self.dots.get_or_init(|| Dots::of(&self.operations))
+    }
+
+    /// Returns the key's [`responses`], in history order.
+    pub fn responses(&self) -> impl Iterator<Item = (&'a Operation, Option<&Clock>)> {
+        let all =
+            self.responses.get_or_init(|| responses(self.cluster, self.operations.iter().copied()).collect());
+        all.iter().map(|(operation, clock)| (*operation, clock.as_deref()))
+    }
+
     pub fn by_dot(&self, dot: Dot) -> Option<usize> {
         self.writes.iter().rposition(|write| write.dot == Some(dot))
     }
@@ -199,7 +230,7 @@ impl<'a> Writes<'a> {
         !is_same
             && match replaced {
                 Some(replaced) => {
-                    replaced.covers(dot) || (write.is_retried && self.dots.anonymous(replaced) > 0)
+                    replaced.covers(dot) || (write.is_retried && self.dots().anonymous(replaced) > 0)
                 }
                 None => by.is_retried || write.is_retried || may_stand(by.operation, known.values),
             }

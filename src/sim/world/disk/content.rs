@@ -9,11 +9,10 @@ use crate::base::checksum::checksum;
 
 /// The sector size in bytes. In a crash, each sector is kept or lost as a whole.
 pub const SECTOR: u64 = 512;
-/// The size of every chunk except the last, in bytes. After a sync, the last chunk is shared, so the next append must
-/// copy it. Small chunks keep this copy cheap.
+/// The size of every chunk except the last, in bytes. After a clone, the next append must copy the last chunk. Small
+/// chunks keep this copy cheap.
 const CHUNK: u64 = 4 << 10;
-/// The number of chunks in every group except the last. Every sync clones a file, and grouping reduces the cost to one
-/// pointer copy per group.
+/// The number of chunks in every group except the last. Cloning a file copies one pointer per group.
 const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;
@@ -82,7 +81,7 @@ impl Content {
     fn last_mut(&mut self) -> &mut Chunk {
         let group = self.last_group();
         if group.last().is_none_or(is_full) {
-            group.push(Arc::default());
+            group.push(Arc::new(Vec::with_capacity(if group.is_empty() { 0 } else { CHUNK as usize })));
         }
         group.last_mut().expect("the group has at least one chunk")
     }

@@ -3,7 +3,7 @@
 use std::vec::Vec;
 
 use super::SimDisk;
-use super::content::Content;
+use super::inode::Inode;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 
 /// A read-only view of a disk. It shows only the synced bytes of files whose directory entries have also been synced.
@@ -15,19 +15,19 @@ impl Durable<'_> {
         Durable(disk)
     }
 
-    fn content(&self, file: FileName) -> Result<&Content, DiskError> {
+    fn inode(&self, file: FileName) -> Result<&Inode, DiskError> {
         let inode = self.0.durable_names.get(&file).ok_or(DiskError::NotFound)?;
-        Ok(&self.0.inodes[inode].durable)
+        Ok(&self.0.inodes[inode])
     }
 }
 
 impl Disk for Durable<'_> {
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
-        Ok(self.content(file)?.read_at(offset, buffer))
+        Ok(self.inode(file)?.read_durable(offset, buffer))
     }
 
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
-        Ok(self.content(file)?.len())
+        Ok(self.inode(file)?.durable_len())
     }
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {

@@ -100,7 +100,7 @@ impl SimDisk {
         };
         let sizes = self.names.iter().filter(|(file, _)| is_meant(file));
         let sizes: Vec<(FileName, u64)> =
-            sizes.map(|(file, inode)| (*file, self.inodes[inode].durable.len())).collect();
+            sizes.map(|(file, inode)| (*file, self.inodes[inode].durable_len())).collect();
         let total: u64 = sizes.iter().map(|(_, size)| size).sum();
         let mut at = stream.below(total.max(1));
         sizes.into_iter().find_map(|(file, size)| {

@@ -24,9 +24,7 @@ impl World {
     pub(super) fn start(&mut self, node: usize) -> bool {
         self.apply_configuration(node);
         self.assign_address(node);
-        let mut out = mem::take(&mut self.scratch.outbox);
-        let opened = self.hosts[node].open(self.now, &mut out);
-        self.scratch.outbox = out;
+        let opened = self.hosts[node].open(self.now, self.scratch.outbox());
         match &opened {
             Ok(()) => {
                 if mem::take(&mut self.hosts[node].has_new_disk) {
@@ -118,7 +116,7 @@ impl World {
         self.note_input(node, &input);
         let stale = self.before_stale(node, &input);
         let drops = self.facts[Fact::HintDropped as usize];
-        self.hosts[node].step(input, self.now, &mut self.scratch.outbox);
+        self.hosts[node].step(input, self.now, self.scratch.outbox());
         if self.hosts[node].is_struck() {
             return self.strike_within(node);
         }
@@ -194,7 +192,7 @@ impl World {
 
     /// Applies a step's results, which take effect when the step completes.
     pub(super) fn absorb(&mut self, node: usize) {
-        let mut out = mem::take(&mut self.scratch.outbox);
+        let mut out = self.scratch.outbox.take().unwrap_or_default();
         let done = self.hosts[node].busy_until;
         out.facts.drain(..).for_each(|fact| self.note_fact(node, fact));
         for request in out.syncs.drain(..) {
@@ -227,7 +225,7 @@ impl World {
         if let Some(halt) = out.halt.take() {
             self.halted(node, halt);
         }
-        self.scratch.outbox = out;
+        self.scratch.outbox = Some(out);
         self.arm(node);
     }
 

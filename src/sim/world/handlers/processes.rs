@@ -6,7 +6,7 @@ use std::string::String;
 use crate::base::time::Duration;
 use crate::disk::{Disk, DiskError};
 use crate::node::open::OpenError;
-use crate::node::outbox::{Halt, Outbox};
+use crate::node::outbox::Halt;
 use crate::sim::world::World;
 use crate::sim::world::disk::{Asked, DiskFault, Files, Unsynced};
 use crate::sim::world::event::Event;
@@ -76,7 +76,7 @@ impl World {
 
     /// Triggers a node's pending crash in the middle of a step, before any of that step's messages are sent.
     pub(super) fn strike_within(&mut self, node: usize) {
-        self.scratch.outbox = Outbox::default();
+        self.scratch.outbox().clear();
         self.strike(node);
     }
 
@@ -102,7 +102,7 @@ impl World {
         if amount == 0 && waited.is_none_or(|waited| waited < CRASH_WITHIN) {
             return self.queue.schedule(self.now + CLOSE_AGAIN, Event::Strike { index });
         }
-        host.close(self.now, &mut self.scratch.outbox);
+        host.close(self.now, self.scratch.outbox());
         self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
         self.absorb(node);
         // If the disk failed while the node was shutting down, the node has halted instead.

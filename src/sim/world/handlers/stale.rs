@@ -30,7 +30,7 @@ impl World {
 
     /// Compares the receiver with its clone before the effects of the receiver's step are applied.
     pub(super) fn after_stale(&mut self, node: usize, mut before: Box<Host>) {
-        if !self.scratch.outbox.facts.contains(&Fact::StaleFrame) {
+        if !self.scratch.outbox().facts.contains(&Fact::StaleFrame) {
             return; // The receiver has not learned of the newer process yet.
         }
         let mut out = Outbox::default();
@@ -42,7 +42,7 @@ impl World {
                 .filter(|sent| !matches!(sent.message, Message::Gossip(_) | Message::Attested(..)))
                 .count()
         };
-        if !same_state || sends(&out) != sends(&self.scratch.outbox) {
+        if !same_state || sends(&out) != sends(self.scratch.outbox()) {
             let (name, now) = (node + 1, self.now);
             let what =
                 format!("n{name} acted at {now} on a frame that it knew came from a superseded process");
