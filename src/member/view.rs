@@ -24,7 +24,7 @@ use crate::member::keepers::{Keepers, published};
 use crate::member::neighbours::{Ring, WATCHED};
 use crate::member::roster::{Peer, PeerIndex, Roster};
 use crate::member::rumour::{Rumours, doublings};
-use crate::ring::layout::LayoutId;
+use crate::ring::layout::{Layout, LayoutId};
 
 /// The largest cluster size at which every message describes the whole cluster.
 const SMALL: usize = 24;
@@ -257,6 +257,12 @@ impl ClusterView {
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
         let suspected = self.watched.iter().filter(|&&node| !self.is_down(node) && !self.usable(node));
         self.down.iter().chain(suspected).copied()
+    }
+
+    /// Returns whether fewer than half of the members of `layout` are silent. If not, they may have agreed on newer
+    /// layouts without this node.
+    pub fn is_in_touch(&self, layout: &Layout) -> bool {
+        2 * self.silent().filter(|&node| layout.member(node).is_some()).count() < layout.members().len()
     }
 
     /// Returns the members known to keep hints, including this node if it keeps any.

@@ -384,7 +384,7 @@ impl Judge {
         }
         let (placement, now) = (node.placement(), world.now());
         if let Some(placement) = placement {
-            self.ghost.note_abandoned(self.abandoned.adopted(placement.layout(), world));
+            self.ghost.note_abandoned(self.abandoned.adopted(placement.history(), world));
         }
         let forces = world.faults().iter().any(|fault| matches!(fault.action, Action::Force { .. }));
         // A forced layout skips versions and abandons data.

@@ -100,6 +100,39 @@ fn a_join_can_be_aborted_after_the_new_nodes_have_died() {
     assert_eq!(table.nodes[&1].look().awaited_leavers(), [4, 5].map(NodeId), "they may have hints");
 }
 
+/// No member suspects the new node at the time of the abort, so the abort waits for its data until it is given up.
+#[test]
+fn sweeps_wait_for_a_new_node_that_is_given_up_after_an_abort() {
+    let mut table = Table::new(3);
+    table.fill(50, "v");
+    table.slow_disks.insert(4);
+    table.add(4);
+    table.advance(A_WHILE);
+    table.partition(&[4]);
+    let abort = table.nodes[&2].look().abort().expect("a change is in progress");
+    table.step(2, Input::Order(abort));
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1), None);
+    order(&mut table, 2, 4, Order::ForceLeave);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    assert_eq!(table.nodes[&1].look().awaited_leavers(), [NodeId(4)]);
+    table.heal();
+    table.release_syncs(4, Ok(()));
+    table.advance(A_WHILE);
+    assert_eq!(table.nodes[&1].look().awaited_leavers(), [], "it has reported that it has no hints");
+}
+
+#[test]
+fn sweeps_wait_neither_for_a_member_that_left_without_hints_nor_for_one_that_was_given_up() {
+    let mut table = Table::new(5);
+    order(&mut table, 1, 5, Order::Leave);
+    (4..=5).for_each(|node| drop(table.crash(node)));
+    table.advance(A_WHILE);
+    order(&mut table, 1, 4, Order::Leave);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    assert!(table.nodes.values().all(|node| node.look().awaited_leavers().is_empty()));
+}
+
 #[test]
 fn a_removal_can_be_aborted_but_a_former_member_cannot_rejoin_with_its_old_data() {
     let mut table = Table::new(4);

@@ -231,9 +231,7 @@ impl Cluster {
         let layouts = || history.layouts().iter().chain(self.notes.vote.accepted());
         let absent = self.view.silent().filter(|&node| layouts().all(|layout| layout.member(node).is_none()));
         // A node that is cut off from most members may have an old layout, and would forget the newer members.
-        let members = history.newest();
-        let is_in_touch = 2 * self.view.silent().filter(|&node| members.member(node).is_some()).count()
-            < members.members().len();
+        let is_in_touch = self.view.is_in_touch(history.newest());
         for node in self.departed.round(absent.filter(|_| is_in_touch), patience, env.now.mono) {
             let changes = self.view.forget(node);
             self.note_changes(&changes, env.out);

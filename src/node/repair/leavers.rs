@@ -1,8 +1,14 @@
-//! [`Leavers`]: the former members that have left in good order, or whose join has been aborted.
+//! [`Leavers`]: the former members whose hints are still wanted.
 //!
 //! A layout change moves a leaver's slots but not its hints, which may hold the only copies of acknowledged writes. A
-//! [sweep](crate::node::repair::tombstones) would declare those writes deleted, so it waits for a leaver that falls
-//! silent with hints. The list is kept on disk, because a restart begins a sweep.
+//! [sweep](crate::node::repair::tombstones) would declare those writes deleted, so it waits for each leaver until
+//! the leaver has reported that it knows of its removal and has no hints. An earlier report proves nothing, because a
+//! node stands in for other nodes for as long as it takes itself for a member.
+//!
+//! A member that is declared lost is not a leaver: its hints are given up along with its data. A node that is declared
+//! lost while it is still joining is a leaver, because calling off a join must not cost any acknowledged writes.
+//!
+//! The list is kept on disk, because a restart begins a sweep.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,8 +22,10 @@ use crate::node::replica::store::Store;
 use crate::ring::history::History;
 use crate::ring::placement::Placement;
 
-/// How long a leaver may be silent, while most members are not, before its hints are given up.
-const AWAITED: Duration = Duration::from_secs(3600);
+/// How long a leaver may be silent, while most members are not, before its hints are given up. A longer
+/// `former_millis` extends the wait. A shorter one does not cut it short: a forgotten node can introduce itself again,
+/// but a swept write is gone.
+const AWAITED_MIN: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Leavers {
@@ -28,7 +36,7 @@ pub struct Leavers {
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Leaver {
-    /// Whether the leaver may have hints. Only a responsive leaver can report that it has none left.
+    /// Whether the leaver may have hints. Only a responsive leaver with the newest layout can report that it has none.
     has_hints: bool,
     seen: Instant,
 }
@@ -45,16 +53,12 @@ impl Leavers {
     pub fn relocate(&mut self, before: &History, store: &mut Store, ctx: &mut Context) {
         let Some(after) = ctx.placement.map(Placement::history) else { return };
         let is_lost = |history: &History, node| history.layouts().iter().any(|layout| layout.is_lost(node));
-        let is_abort = after.newest().nodes().eq(before.layouts()[0].nodes());
+        let has_joined = |node| before.layouts()[0].member(node).is_some();
         for node in before.nodes().into_iter().filter(|&node| node != ctx.me() && !is_lost(before, node)) {
-            let seen = ctx.now.mono;
-            if !is_lost(after, node) {
-                self.nodes.entry(node).or_insert(Leaver { has_hints: false, seen });
-            } else if is_abort && before.is_joining(node) {
-                // The node is unresponsive, and may be standing in for the replicas on its side of a partition.
-                self.nodes.insert(node, Leaver { has_hints: true, seen });
-            } else {
+            if is_lost(after, node) && has_joined(node) {
                 self.nodes.remove(&node);
+            } else {
+                self.nodes.entry(node).or_insert(Leaver { has_hints: true, seen: ctx.now.mono });
             }
         }
         self.nodes.retain(|&node, _| {
@@ -65,18 +69,19 @@ impl Leavers {
 
     /// Takes note of the leavers' latest heartbeats, and saves the list if it has changed.
     pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
-        let members = || ctx.placement.into_iter().flat_map(|placement| placement.layout().nodes());
-        let is_cut_off = || 2 * members().filter(|&node| !ctx.usable(node)).count() >= members().count();
+        let layout = ctx.placement.map(Placement::layout);
+        let patience = AWAITED_MIN.max(Duration::from_millis(ctx.config.limits.former_millis));
         self.nodes.retain(|&node, leaver| {
+            let (standing, is_usable) = (ctx.view.standing(node), ctx.view.usable(node));
             // A description that this node has only read from its disk carries no progress, and no hints either.
-            if ctx.view.standing(node).sweep.known > 0 {
-                leaver.has_hints =
-                    ctx.view.keepers().includes(node) || leaver.has_hints && !ctx.view.usable(node);
+            if standing.sweep.known > 0 {
+                let is_informed = is_usable && layout.is_some_and(|layout| layout.id() == standing.whole);
+                leaver.has_hints = ctx.view.keepers().includes(node) || leaver.has_hints && !is_informed;
             }
-            if ctx.view.usable(node) || is_cut_off() {
+            if is_usable || !layout.is_some_and(|layout| ctx.view.is_in_touch(layout)) {
                 leaver.seen = ctx.now.mono;
             }
-            ctx.now.mono.since(leaver.seen) < AWAITED
+            ctx.now.mono.since(leaver.seen) < patience
         });
         let list: Vec<_> = self.nodes.iter().map(|(&node, leaver)| (node, leaver.has_hints)).collect();
         if list != self.saved && store.write(keyspace::LEAVERS, &list, ctx.disk).is_ok() {
@@ -95,17 +100,21 @@ mod tests {
     use crate::node::testing::Bench;
 
     #[test]
-    fn a_restarted_node_waits_for_an_hour_and_then_gives_up_for_good() {
-        Bench::new(3).act(|replica, ctx| {
-            let (store, list) = (&mut replica.store, alloc::vec![(NodeId(8), false), (NodeId(9), true)]);
-            store.write(keyspace::LEAVERS, &list, ctx.disk).expect("the disk has room");
-            let mut leavers = Leavers::open(store, ctx.now.mono, ctx.disk);
-            for awaited in [Some(NodeId(9)), None] {
-                ctx.now.mono += AWAITED.divided(2);
-                leavers.round(store, ctx);
-                assert!(leavers.with_hints().eq(awaited));
-                assert!(Leavers::open(store, ctx.now.mono, ctx.disk).with_hints().eq(awaited));
-            }
-        });
+    fn a_restarted_node_waits_for_at_least_an_hour_and_then_gives_up_for_good() {
+        for (former_millis, seconds) in [(1_000, 3_600), (3_600_000, 3_600), (7_200_000, 7_200)] {
+            let mut bench = Bench::new(3);
+            bench.shared.config.limits.former_millis = former_millis;
+            bench.act(|replica, ctx| {
+                let (store, list) = (&mut replica.store, alloc::vec![(NodeId(8), false), (NodeId(9), true)]);
+                store.write(keyspace::LEAVERS, &list, ctx.disk).expect("the disk has room");
+                let mut leavers = Leavers::open(store, ctx.now.mono, ctx.disk);
+                for awaited in [Some(NodeId(9)), None] {
+                    ctx.now.mono += Duration::from_secs(seconds / 2);
+                    leavers.round(store, ctx);
+                    assert!(leavers.with_hints().eq(awaited));
+                    assert!(Leavers::open(store, ctx.now.mono, ctx.disk).with_hints().eq(awaited));
+                }
+            });
+        }
     }
 }

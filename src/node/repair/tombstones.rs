@@ -359,7 +359,7 @@ impl Sweep {
 }
 
 /// Returns the nodes that may hold or send older writes: the members, any other nodes that are up, and the leavers that
-/// still have hints. A node can appear twice.
+/// may have hints. A node can appear twice.
 fn participants(
     placement: &Placement,
     leavers: &Leavers,

@@ -4,6 +4,9 @@
 //! loss of a write only if the disks of such members hold as many copies as the acknowledgement counted, and no other
 //! disk holds one. In practice, the write was acknowledged at W = 1, either just before the removal or by a member that
 //! had not yet learned of it.
+//!
+//! The hints of a node that is declared lost before its join has ended are no excuse, because the sweeps
+//! [wait for them](crate::node::repair::leavers).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
@@ -12,7 +15,8 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
-use crate::ring::layout::{Layout, LayoutId};
+use crate::ring::history::History;
+use crate::ring::layout::LayoutId;
 use crate::sim::judge::ghost::Version;
 use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::disk_of;
@@ -22,6 +26,10 @@ use crate::sim::world::World;
 pub struct Abandoned {
     /// The layouts that any node has adopted.
     layouts: BTreeSet<LayoutId>,
+    /// The layouts that have been the oldest in force on any node.
+    oldest: BTreeSet<LayoutId>,
+    /// The members of those layouts: the nodes whose joins have ended.
+    joined: BTreeSet<NodeId>,
     /// The nodes that have been declared lost and not admitted again.
     nodes: BTreeSet<NodeId>,
     /// The acknowledged writes, each with the number of copies that its acknowledgement counted.
@@ -29,8 +37,12 @@ pub struct Abandoned {
 }
 
 impl Abandoned {
-    /// Records that a node has adopted `layout`. Returns the versions that the cluster thereby gives up.
-    pub fn adopted(&mut self, layout: &Layout, world: &World) -> Vec<Version> {
+    /// Records that a node has adopted `history`. Returns the versions that the cluster thereby gives up.
+    pub fn adopted(&mut self, history: &History, world: &World) -> Vec<Version> {
+        let (oldest, layout) = (&history.layouts()[0], history.newest());
+        if self.oldest.insert(oldest.id()) {
+            self.joined.extend(oldest.nodes());
+        }
         if !self.layouts.insert(layout.id()) {
             return Vec::new();
         }
@@ -54,7 +66,8 @@ impl Abandoned {
         let mut opened = BTreeMap::new();
         let mut holds = |host: usize, version: &Version| {
             let open = || Holdings::of(host, gone.contains(&host), world);
-            opened.entry(host).or_insert_with(open).as_mut().is_some_and(|disk| disk.has(version))
+            let with_hints = !gone.contains(&host) || self.joined.contains(&hosts[host].id());
+            opened.entry(host).or_insert_with(open).as_mut().is_some_and(|disk| disk.has(version, with_hints))
         };
         let lost = writes.iter().filter(|(version, copies)| {
             gone.len() >= usize::from(*copies)
@@ -85,9 +98,10 @@ impl Holdings {
         Some(Holdings { store, hints })
     }
 
-    fn has(&mut self, (key, dot): &Version) -> bool {
+    fn has(&mut self, (key, dot): &Version, with_hints: bool) -> bool {
         self.store.load(key).is_some_and(|held| held.holds(*dot) || has_seen(held.clock(), *dot))
-            || self.hints.get(key).is_some_and(|hints| hints.iter().any(|clock| has_seen(clock, *dot)))
+            || with_hints
+                && self.hints.get(key).is_some_and(|hints| hints.iter().any(|clock| has_seen(clock, *dot)))
     }
 }
 
