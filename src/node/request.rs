@@ -227,7 +227,8 @@ pub enum Rejection {
     },
     /// The counter would overflow a 64-bit integer.
     Overflow,
-    /// The key holds a convergent type, and the context covers writes that the coordinator does not have yet.
+    /// The context covers writes that the coordinator does not have yet. It needs them if the key holds a convergent
+    /// type, if the context is very long, or if the context's floor is ahead of the coordinator's series.
     Unseen,
     /// The key is a register, and its current value does not match the context.
     Changed,

@@ -7,7 +7,8 @@
 //! indistinguishable from a disk after a crash, and the missing writes may exist on only one other replica, or
 //! only in a hint. The query therefore also goes to the nodes that are known to keep hints for the key's replicas.
 //!
-//! The same query precedes a write whose effect depends on an expiry time that this node may have missed.
+//! The same query precedes a write whose effect depends on an expiry time that this node may have missed, and a
+//! write whose context is too long to be taken on trust.
 //!
 //! An edit builds on the coordinator's copy, which may lack an acknowledged write. Where that matters, the coordinator
 //! first [catches up](must_catch_up). Such a query ends as soon as the answers form a write quorum.

@@ -248,9 +248,10 @@ fn number<V: Value>(
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Result<Option<Numbered>, Rejection> {
-    let seen = seen_by_client(before, request, ctx)?;
-    if let Some(seen) = &seen {
-        check_context(seen, before.clock(), numbering.is_current().then_some(ctx.identity.series))?;
+    let seen = seen_by_client(before, request, numbering, ctx)?;
+    if seen.as_ref().is_some_and(|seen| !fits(seen, before.clock())) {
+        // An honest context adds nothing to a clock that has its writes, and the other replicas may have them.
+        return if basis.has_asked() { Err(Rejection::Unseen) } else { Ok(None) };
     }
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
@@ -403,6 +404,7 @@ fn until<V: Value>(expiry: Expiry, before: &SiblingsOf<V>, now: WallTime) -> Opt
 fn seen_by_client<V: Value>(
     before: &SiblingsOf<V>,
     request: &Request,
+    numbering: &Numbering,
     ctx: &Context,
 ) -> Result<Option<Clock>, Rejection> {
     let (Command::Put { context: Some(token), .. } | Command::Delete { context: Some(token) }) =
@@ -425,25 +427,31 @@ fn seen_by_client<V: Value>(
     if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) && !is_retry() {
         return Err(Rejection::Changed);
     }
+    check_floor(&seen, before.clock(), numbering, ctx)?;
     Ok(Some(seen))
 }
 
-/// Rejects a context that would do lasting harm as part of the key's clock, `held`. `series` is the cluster's current
-/// series, if this node is sure of it.
-fn check_context(seen: &Clock, held: &Clock, series: Option<u32>) -> Result<(), Rejection> {
-    // Such a floor comes from an earlier cluster with this name, and would cover writes that have yet to be made.
-    if series.is_some_and(|series| seen.floor() > series.max(held.floor())) {
-        return Err(Rejection::Context);
-    }
-    // The replicas' clocks must remain small enough to merge, or no sweep could ever end.
-    let cloud_max = ACTORS_MAX / usize::from(N_MAX);
-    if seen.len() + held.len() <= cloud_max {
+/// Rejects a context whose floor would cover writes that this node has yet to make. `held` is the key's clock.
+fn check_floor(seen: &Clock, held: &Clock, numbering: &Numbering, ctx: &Context) -> Result<(), Rejection> {
+    if !numbering.is_current() || seen.floor() <= ctx.identity.series.max(held.floor()) {
         return Ok(());
     }
+    // No sweep passes a member by, so the floor comes from an earlier cluster with this name. A node that is cut off
+    // cannot conclude this: it may have been removed without knowing it, and another node would accept the context.
+    let is_in_touch = ctx.placement.is_some_and(|placement| ctx.view.is_in_touch(placement.layout()));
+    Err(if is_in_touch { Rejection::Context } else { Rejection::Unseen })
+}
+
+/// Returns whether the key's clock, `held`, has room for a context. A context can be forged, and the replicas' clocks
+/// must remain small enough to merge, or no sweep could ever end.
+fn fits(seen: &Clock, held: &Clock) -> bool {
+    let cloud_max = ACTORS_MAX / usize::from(N_MAX);
+    if seen.len() + held.len() <= cloud_max {
+        return true;
+    }
     let joined = held.joined(seen);
-    let fits = joined.entries().len() <= held.entries().len().max(ACTORS_MAX)
-        && joined.cloud().len() <= held.cloud().len().max(cloud_max);
-    if fits { Ok(()) } else { Err(Rejection::Unseen) }
+    joined.entries().len() <= held.entries().len().max(ACTORS_MAX)
+        && joined.cloud().len() <= held.cloud().len().max(cloud_max)
 }
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
@@ -564,12 +572,15 @@ mod tests {
 
     #[test]
     fn a_context_cannot_give_a_key_a_future_floor() {
-        let mut seen = Clock::EMPTY;
-        seen.raise_floor(8);
-        assert_eq!(check_context(&seen, &Clock::EMPTY, Some(7)), Err(Rejection::Context));
-        for (held, series) in [(&Clock::EMPTY, Some(8)), (&Clock::EMPTY, None), (&seen, Some(7))] {
-            assert_eq!(check_context(&seen, held, series), Ok(()));
-        }
+        Bench::new(3).act(|_, ctx| {
+            let [present, future] = [0, 1].map(|ahead| Clock::of_floor(ctx.identity.series + ahead));
+            let mut numbering = Numbering::new(ctx.identity, 0);
+            assert_eq!(check_floor(&future, &Clock::EMPTY, &numbering, ctx), Ok(()), "the series may be old");
+            numbering.look_around(ctx);
+            assert_eq!(check_floor(&future, &Clock::EMPTY, &numbering, ctx), Err(Rejection::Context));
+            assert_eq!(check_floor(&present, &Clock::EMPTY, &numbering, ctx), Ok(()));
+            assert_eq!(check_floor(&future, &future, &numbering, ctx), Ok(()));
+        });
     }
 
     #[test]
@@ -577,7 +588,6 @@ mod tests {
         let mut seen = Clock::EMPTY;
         (0..=ACTORS_MAX as u64)
             .for_each(|node| seen.claim(Dot { actor: Actor::of_life(NodeId(node), 0), counter: 1 }));
-        assert_eq!(check_context(&seen, &Clock::EMPTY, None), Err(Rejection::Unseen));
-        assert_eq!(check_context(&seen, &seen, None), Ok(()));
+        assert!(!fits(&seen, &Clock::EMPTY) && fits(&seen, &seen));
     }
 }
