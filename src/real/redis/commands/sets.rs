@@ -49,8 +49,10 @@ pub const TABLE: &[Spec] = &[
         Ok(show_set(args[0], move |members| Value::Array(each(members))))
     }),
     Spec::new("SRANDMEMBER", -2, "readonly", ONE, srandmember),
-    Spec::new("SPOP", -2, "write fast", ONE, spop)
-        .but("Concurrent clients on different nodes can get the same member."),
+    Spec::new("SPOP", -2, "write fast", ONE, spop).but(
+        "Concurrent clients on different nodes can get the same member. If other clients take the chosen members \
+         first four times in a row, the command fails with `OVERLOADED`.",
+    ),
     Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
         "The member is briefly in both sets. If two nodes move it in opposite directions at once, it can be lost.",
     ),
