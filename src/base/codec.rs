@@ -93,8 +93,10 @@ impl bincode::de::read::Reader for Unread<'_> {
 impl<'a> bincode::de::read::BorrowReader<'a> for Unread<'a> {
     #[inline(always)]
     fn take_bytes(&mut self, len: usize) -> Result<&'a [u8], bincode::error::DecodeError> {
-        let taken = self.0.split_off(..len);
-        taken.ok_or_else(|| bincode::error::DecodeError::UnexpectedEnd { additional: len })
+        match self.0.split_off(..len) {
+            Some(taken) => Ok(taken),
+            None => Err(bincode::error::DecodeError::UnexpectedEnd { additional: len - self.0.len() }),
+        }
     }
 }
 

@@ -38,6 +38,23 @@ fn hear(cluster: &mut Cluster, bench: &mut Bench, card: Card, heartbeat: u64, la
     cluster.on_gossip(sender_of(&gossip), &gossip, &mut bench.shared.rng, &mut env);
 }
 
+/// Without the reply, a node that has lost its disk would learn of its earlier generation only from an accusation.
+#[test]
+fn a_node_that_gossips_under_an_old_generation_is_told_its_latest_one() {
+    let mut bench = Bench::new(1);
+    let mut cluster = founder(&mut bench, 1);
+    let latest = Card { generation: crate::base::id::Generation::nth(5), ..card(2) };
+    hear(&mut cluster, &mut bench, latest.clone(), 1, LayoutId::default());
+    let sender = News { card: card(2), heartbeat: 1, keeps_for: Vec::new(), standing: Standing::default() };
+    let (others, accusations, layout, wanted) = Default::default();
+    let request = Gossip { sender, others, accusations, layout, wants_reply: true, wanted };
+    assert!(cluster.is_outdated(sender_of(&request)));
+    let mut out = Outbox::default();
+    cluster.on_stale(latest.node, &Message::Gossip(Box::new(request)), &mut out);
+    let [Send { message: Message::Gossip(reply), .. }] = &out.sends[..] else { panic!("{:?}", out.sends) };
+    assert!(reply.others.iter().any(|news| news.card == latest));
+}
+
 #[test]
 fn the_founder_waits_for_enough_members() {
     let mut bench = Bench::new(1);

@@ -7,12 +7,15 @@ use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::sim::world::operation::{End, Operation};
 
-/// Returns the operations on one key whose responses have a context, each with the clock in that context. The clock is
-/// `None` if the context is invalid. Decoding is slow, so a run of equal contexts shares one clock.
+/// An operation and the clock in its response's context. The clock is `None` if the context is invalid.
+pub type Response<'a> = (&'a Operation, Option<Rc<Clock>>);
+
+/// Returns the responses that have a context, given the operations on one key. Decoding is slow, so a run of equal
+/// contexts shares one clock.
 pub fn responses<'a>(
     cluster: ClusterId,
     operations: impl Iterator<Item = &'a Operation>,
-) -> impl Iterator<Item = (&'a Operation, Option<Rc<Clock>>)> {
+) -> impl Iterator<Item = Response<'a>> {
     let (mut token, mut clock) = (None, None);
     operations.filter_map(move |operation| {
         let (End::Found { context, .. } | End::Written { context, .. }) = &operation.result else {

@@ -153,6 +153,7 @@ mod tests {
     use crate::base::bytes::Bytes;
     use crate::base::id::RequestId;
     use crate::base::time::Instant;
+    use crate::causal::context;
     use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::Kind;
     use std::vec;

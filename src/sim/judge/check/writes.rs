@@ -6,7 +6,6 @@
 
 use core::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -20,7 +19,7 @@ use crate::causal::dot::Dot;
 use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::judge::check::keys::by_key;
-use crate::sim::judge::check::responses::responses;
+use crate::sim::judge::check::responses::{Response, responses};
 use crate::sim::world::operation::{Class, End, Operation};
 
 /// The maximum number of superseding writes recorded for each version. The earliest are kept, because later responses
@@ -58,7 +57,7 @@ pub struct Writes<'a> {
     /// The writes, sorted by start time. All write indices refer to this list.
     pub writes: Vec<Write<'a>>,
     dots: OnceCell<Dots<'a>>,
-    responses: OnceCell<Vec<(&'a Operation, Option<Rc<Clock>>)>>,
+    responses: OnceCell<Vec<Response<'a>>>,
     /// Whether the store still remembers every request for this key. After [`DONE_MAX`] other requests, the store
     /// treats a retry as a new write, and the value may then appear twice.
     pub remembers: bool,
