@@ -74,8 +74,8 @@ pub struct Known<'a> {
     pub values: &'a [Bytes],
 }
 
-/// Returns the writes to each key, in key order. Checks that take turns on each key share the decoded contexts, and find
-/// the key's operations in the CPU cache.
+/// Returns the writes to each key, in key order. Checks that take turns on each key share its decoded contexts, and
+/// find its operations in the CPU cache.
 pub fn keys(cluster: ClusterId, history: &[Operation]) -> impl Iterator<Item = Writes<'_>> {
     // Records when each request's first attempt started and whether there were other attempts.
     let mut tries: Map<RequestId, (Instant, bool)> = Map::default();
