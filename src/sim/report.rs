@@ -1,13 +1,14 @@
 //! Renders a run's report as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
 //! machine-readable [`json`]. If a run fails, the text report starts with a [`failure`] summary, which shows what went
-//! wrong and presents the operations and faults as a [`story`]. The reports are based on [`stats`], [`series`] and
-//! [`timeline`]. [`wrap`] fits text to the terminal width.
+//! wrong and presents the operations and faults as a [`story`]. The reports are based on [`stats`], [`series`],
+//! [`partition`] and [`timeline`]. [`wrap`] fits text to the terminal width.
 
 pub mod chart;
 pub mod failure;
 pub mod json;
 pub mod options;
 pub mod page;
+pub mod partition;
 pub mod percentiles;
 pub mod picture;
 pub mod series;

@@ -57,6 +57,15 @@ use crate::sim::world::workload::plan::ClientPlan;
 /// name.
 pub const CLUSTER: &str = "kvsim";
 
+/// The value that takes the place of the seed, if a scenario has one. Hashes exclude it, because a world contains the
+/// seed that it uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entropy(pub Option<u64>);
+
+impl Hash for Entropy {
+    fn hash<H: Hasher>(&self, _state: &mut H) {}
+}
+
 /// The name of a scenario. Hashes exclude the name, because it has no effect on a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioName(pub String);
@@ -102,6 +111,7 @@ pub struct Scenario {
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,
+    pub entropy: Entropy,
     /// The CPU time per step on every host, or `None` to choose a random value for each host.
     pub step: Option<Duration>,
     pub clocks: ClockPlan,
@@ -143,6 +153,11 @@ pub struct Recorded {
 }
 
 impl Scenario {
+    /// Returns whether the run depends on the seed.
+    pub fn needs_seed(&self) -> bool {
+        self.entropy.0.is_none()
+    }
+
     /// Returns an upper bound on any node's wall-clock error during the run, or `None` if there is no useful bound.
     fn clock_error(&self) -> Option<Duration> {
         let aims = self.adversary.iter().flat_map(|adversary| &adversary.aims).flat_map(|(_, kinds)| kinds);

@@ -131,7 +131,7 @@ fn the_report_for_a_failed_run_starts_with_what_went_wrong() {
     );
     assert!(page.contains("kvsim shrink ") && page.lines().count() <= 25, "{page}");
     let whole = out(&run(&scenario, &["--verbose"]));
-    assert!(whole.starts_with(&page[..places[3]]) && whole.contains("\nCHECKS\n"), "{whole}");
+    assert!(page.lines().take(2).all(|line| whole.contains(line)) && whole.contains("\nCHECKS\n"), "{whole}");
 }
 
 #[test]
@@ -154,6 +154,73 @@ fn a_short_report_fits_on_the_screen_and_uses_colour() {
         assert!(report.starts_with(beginning) && report.contains(part), "{report}");
         let fits = |line| console::measure_text_width(line) <= 60;
         assert!(report.lines().count() <= 25 && report.lines().all(fits), "{report}");
+    }
+}
+
+/// A scenario whose clients wait for seconds during a partition.
+const WAITING: &str = "cluster = { nodes = 5, consistency = 'quorum' }\nrun.duration = '8s'\n\
+    clients = { count = 4, keys = 20, think = { min = '20ms', max = '110ms' } }\nexpect.availability = '100%'\n\
+    fault = [{ partition = { at = '4s', for = '3s', groups = [['n4', 'n5']] } }]\n";
+
+#[test]
+fn a_failure_is_reported_with_its_partition_and_timeline_at_any_width() {
+    let folder = Folder::new("narrow");
+    let name = "a-scenario-whose-name-is-so-long-that-no-command-fits-into-one-line.toml";
+    fs::write(folder.0.join(name), WAITING).expect("a file");
+    let report = |width: usize, more: &[&str]| {
+        let mut command = command(["run", name, "--seed", "1"].iter().chain(more).copied());
+        command.current_dir(&folder.0).env("COLUMNS", width.to_string()).output().expect("it starts")
+    };
+    for width in [40, 80] {
+        let (short, whole) = (out(&report(width, &[])), out(&report(width, &["--verbose"])));
+        assert!(
+            short.lines().chain(whole.lines()).all(|line| line.chars().count() <= width),
+            "{short}{whole}"
+        );
+        assert!(
+            short.lines().count() <= 25 && short.contains("From 4s to 7s") && short.contains('✗'),
+            "{short}"
+        );
+    }
+    // Few operations fail, but they keep their clients waiting for most of the partition.
+    let partition = &json(&report(80, &["--json"]))["partition"];
+    let [reads, by_time] = ["reads", "by_time"].map(|name| partition[name].as_u64().expect("a share"));
+    assert!(by_time < 5_000 && reads > 5_000, "{partition}");
+    let story = partition["story"].as_str().expect("a story");
+    assert!(story.contains(&format!("{}.{:02}%", by_time / 100, by_time % 100)), "{story}");
+}
+
+#[test]
+fn a_failure_in_a_healed_copy_is_reported_with_an_address_in_that_copy() {
+    let folder = Folder::new("healed");
+    let path = folder.0.join("healed.toml");
+    let text = r#"
+        cluster = { nodes = 3, exchange_every = "60m" }
+        clients.operations = [{ at = "1900ms", client = 0, op = "put", key = "k0", node = "n1" }]
+        fault = [{ crash = { at = "1800ms", node = "n3", on = "now" } }]
+        run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
+    "#;
+    fs::write(&path, text).expect("a file");
+    let page = out(&run(&path, &[]));
+    let words = page.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("s in a copy of the run that was healed at "), "{page}");
+    let address = page.split('\'').rfind(|part| part.contains("; calm; ")).expect("an address");
+    let path = path.to_str().expect("valid UTF-8");
+    let shown = out(&kvsim(["debug", path, "--seed", "42", "--at", address, "-x", "show"]));
+    assert!(shown.contains("n3   running"), "{shown}");
+}
+
+#[test]
+fn a_failure_in_the_final_data_is_dated_at_the_end_and_names_the_replicas() {
+    for (name, fault) in [
+        ("leaver-outlasts-all-members", "more not shown"),
+        ("both-layout-files-lost-beside-an-old-copy", "restore"),
+    ] {
+        let page = out(&kvsim(["run", name]));
+        let words = page.split_whitespace().collect::<Vec<_>>().join(" ");
+        for part in [", replicas n", "s, the end of the run", "--at end", fault] {
+            assert!(words.contains(part), "{part}: {page}");
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::command::{Folder, LIGHT, code, json, kvsim, out};
+use crate::command::{BROKEN, Folder, LIGHT, code, command, json, kvsim, out};
 
 const FAILURE: &str = "tests/sim/small-failure.toml";
 const PASSES: &str = "\nwith the changes\nPASS: ";
@@ -134,6 +134,9 @@ fn the_debugger_explains_why_a_command_fails() {
         ("diff", "expected one or two moments"),
         ("why op 0", "numbered from 1"),
         ("undo", "there is no change to undo"),
+        ("goto end; omit", "the run has ended"),
+        ("goto 1s; calm; fault crash = { node = \"n2\" }", "no fault starts in the calm phase"),
+        ("goto 5500ms; reboot n2", "not running"),
     ] {
         let output = kvsim(["debug", LIGHT, "--seed", "42", "-x", commands]);
         let told = String::from_utf8_lossy(&output.stderr);
@@ -212,7 +215,7 @@ fn a_fault_starts_at_the_time_given_to_goto_and_its_address_reopens_it() {
     assert!(told.contains("→ not running") && told.contains("0.090000s"), "{told}");
     let address = told.rsplit('\'').nth(1).expect("a quoted address");
     assert_eq!(answer_at(address, "show n2")["data"]["running"], false);
-    let past = "goto end; fault crash = { node = \"n2\", at = \"1ms\" }";
+    let past = "goto 150ms; fault crash = { node = \"n2\", at = \"1ms\" }";
     assert!(debug(FAILURE, "1", past).contains("that time has passed"));
 }
 
@@ -329,4 +332,70 @@ fn the_debugger_can_restore_a_copy_that_is_yet_to_be_taken() {
 fn an_explanation_admits_that_its_time_has_run_out() {
     let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json", "--time", "1us"]));
     assert!(explained["needed"]["tried"] == 0 && explained["needed"]["skipped"] != 0, "{explained}");
+}
+
+#[test]
+fn the_debugger_says_which_later_changes_it_discards() {
+    let told = debug(FAILURE, "1", "goto 30; omit; goto 25; reboot n2");
+    assert!(told.contains("discarded the later change `omit` after #30"), "{told}");
+}
+
+#[test]
+fn going_back_gives_the_same_state_hash() {
+    let output =
+        kvsim(["debug", LIGHT, "--seed", "42", "--json", "-x", "g 1900; show; n 700; show; b 700; show"]);
+    let answers = out(&output);
+    let answers =
+        answers.lines().skip(1).step_by(2).map(|line| serde_json::from_str(line).expect("an object"));
+    let answers: Vec<Value> = answers.collect();
+    let hashes: Vec<&str> = answers.iter().map(|answer| text(&answer["data"]["state_hash"])).collect();
+    assert!(hashes[0] == hashes[2] && hashes[0] != hashes[1], "{hashes:?}");
+    assert!(text(&answers[2]["text"]).contains(hashes[0]));
+}
+
+#[test]
+fn the_debugger_says_that_a_node_no_longer_has_its_hint() {
+    let script = "until fact hint_stored; show k0; show k1; show k2; show k3";
+    let told = debug(LIGHT, "42", script);
+    let shown = told.split("\n> show ").find(|shown| shown.contains("non-replica has nothing, holds a hint"));
+    let (key, rest) = shown.and_then(|shown| shown.split_once('\n')).expect("a key with a hint");
+    let line =
+        rest.lines().find(|line| line.contains("non-replica has nothing, holds a hint")).expect("a node");
+    let node = line.split_whitespace().next().expect("a name");
+    let told = debug(LIGHT, "42", &format!("goto end; why {node} has {key}; since {node} has {key}"));
+    let told = told.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in
+        [&format!("no longer true: {node} now has nothing"), "deleted its hint", "it last became true here"]
+    {
+        assert!(told.contains(part), "{part}: {told}");
+    }
+}
+
+#[test]
+fn the_nearest_passing_run_does_not_merely_hide_the_failure() {
+    let scenario = "sim-results/regressions/delete-does-not-cover-a-dropped-attempt.toml";
+    let nearest = &json(&kvsim(["explain", scenario, "--json", "--jobs", "1"]))["nearest"];
+    assert!(
+        nearest["hides"] == false && !text(&nearest["text"]).contains("no response"),
+        "{}",
+        nearest["text"]
+    );
+}
+
+#[test]
+fn an_explanation_fits_into_a_narrow_terminal() {
+    let output =
+        command(["explain", FAILURE, "--seed", "1"]).env("COLUMNS", "60").output().expect("it starts");
+    let told = out(&output);
+    assert!(told.contains('●') && told.lines().all(|line| line.chars().count() <= 60), "{told}");
+}
+
+#[test]
+fn a_run_is_explained_even_if_there_is_no_time_to_shrink_it() {
+    let folder = Folder::new("explain-late");
+    fs::write(folder.0.join("broken.toml"), BROKEN).expect("a file");
+    let mut command = command(["explain", "broken.toml", "--seed", "1", "--time", "1us"]);
+    let output = command.current_dir(&folder.0).output().expect("it starts");
+    assert!(code(&output) == 0 && out(&output).contains("\nwhat happened\n"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the best so far is the original run"));
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::command::{BROKEN, Folder, LIGHT, code, command, json, out};
+use crate::command::{BROKEN, Folder, LIGHT, code, command, json, kvsim, out};
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
@@ -62,4 +62,69 @@ fn a_run_that_passes_cannot_be_shrunk() {
     assert_eq!(code(&output), 2, "{complaint}");
     assert!(complaint.contains("the verdict is pass") && complaint.contains("kvsim sweep"), "{complaint}");
     assert_eq!(output.stdout, b"", "{}", Value::from(out(&output)));
+}
+
+/// Shrinks a scenario with seed 1. Returns the result and the text of the saved file.
+fn shrunk(folder: &Folder, scenario: &str, time: &str) -> (Value, String) {
+    fs::write(folder.0.join("large.toml"), scenario).expect("a file");
+    let arguments = [
+        "shrink",
+        "large.toml",
+        "--seed",
+        "1",
+        "--jobs",
+        "1",
+        "--json",
+        "--out",
+        "small.toml",
+        "--time",
+        time,
+    ];
+    let output = command(arguments).current_dir(&folder.0).output().expect("it starts");
+    assert_eq!(code(&output), 0, "{output:?}");
+    (json(&output), fs::read_to_string(folder.0.join("small.toml")).expect("the saved file"))
+}
+
+/// Runs a scenario without its `[regression]` table.
+fn run_bare(folder: &Folder, scenario: &str, seed: &str) -> Value {
+    let path = folder.0.join("bare.toml");
+    fs::write(&path, scenario.split("\n[regression]\n").next().expect("a first part")).expect("a file");
+    json(&kvsim(["run", path.to_str().expect("valid UTF-8"), "--seed", seed, "--json"]))
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn a_plan_needs_no_seed_and_its_certificate_names_what_was_not_minimised() {
+    let folder = Folder::new("plan");
+    let (object, text) = shrunk(&folder, include_str!("small-failure.toml"), "5m");
+    for seed in ["0", "1", "77"] {
+        let run = run_bare(&folder, &text, seed);
+        assert!(
+            run["verdict"] == "safety" && text.contains(&format!("trace_hash = {}", run["trace_hash"])),
+            "{text}"
+        );
+    }
+    let certificate = object["certificate"].as_str().expect("a sentence");
+    let (claimed, exempt) = certificate.split_once(". ").expect("a claim and its exceptions");
+    let plan: toml::Table = text.parse().expect("TOML");
+    for (name, settings) in plan.iter().filter_map(|(name, value)| Some((name, value.as_table()?))) {
+        let table = format!("[{name}]");
+        let is_exempt = |key: &str| exempt.contains(&table) || exempt.contains(&format!("`{key}`"));
+        for key in settings.keys().filter(|key| name != "regression" && !is_exempt(key)) {
+            let mut smaller = plan.clone();
+            smaller[name].as_table_mut().expect("a table").remove(key);
+            smaller.remove("regression");
+            let verdict = &run_bare(&folder, &smaller.to_string(), "0")["verdict"];
+            assert!(claimed.contains(&table) && verdict != "safety", "{name}.{key}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_original_run_is_saved_if_time_runs_out_at_once() {
+    let folder = Folder::new("late-shrink");
+    let (object, text) = shrunk(&folder, BROKEN, "1us");
+    assert!(object["minimal"] == false && object["original"] == true, "{object}");
+    assert!(text.contains("# Not 1-minimal: the best so far"), "{text}");
+    assert_eq!(run_bare(&folder, &text, "5")["trace_hash"], run_bare(&folder, BROKEN, "1")["trace_hash"]);
 }

@@ -32,7 +32,7 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
     })?;
     let loaded = loaded.for_seed(seed)?;
     let session = Session::new(loaded.scenario.clone(), seed);
-    let opening = format!("kvsim debug {} --seed {seed}", load::quoted(&loaded.path));
+    let opening = format!("kvsim debug {}", loaded.arguments(seed));
     let mut debugger =
         Debugger { session, text: loaded.text.clone(), opening, width: terminal::width(), target: None };
     for command in typed.at.iter().flat_map(|at| address::commands(at)) {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::string::String;
 use std::time::Instant as RealInstant;
-use std::{format, fs};
+use std::{eprintln, format, fs};
 
 use super::load::Loaded;
 use super::parallel::{self, jobs, quietly};
@@ -67,12 +67,19 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     if !can_shrink || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         return Ok((ended, setting, None));
     }
-    let from = setting.replay;
+    let from = setting.replay.clone();
     let name = format!("{}-seed{seed}-smallest.toml", loaded.scenario.name).replace(['/', '\\'], "-");
     let out = typed.effort.out.clone().unwrap_or_else(|| Path::new("sim-results/runs").join(name));
     let effort = Effort { out: Some(out), ..typed.effort.clone() };
-    let loaded = load::scenario(&shrink::search(&loaded, &ended, &effort)?.1.saved)?;
-    let seed = loaded.seed(None).expect("a regression contains its seed");
+    let (_, shrunk) = shrink::search(&loaded, &ended, &effort)?;
+    if !shrunk.minimal {
+        eprintln!("kvsim: {}", shrunk.certificate);
+    }
+    if shrunk.original {
+        return Ok((ended, setting, None));
+    }
+    let loaded = load::scenario(&shrunk.saved)?;
+    let seed = loaded.seed(None).expect("a plan needs no seed");
     let (ended, setting) = timed(&loaded, seed);
     Ok((ended, setting, Some(from)))
 }

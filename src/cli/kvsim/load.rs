@@ -96,15 +96,30 @@ fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {
 }
 
 impl Loaded {
-    /// Returns the seed given on the command line, falling back to the file's regression seed.
+    /// Returns the seed given on the command line, falling back to the file's regression seed. If the run does
+    /// not depend on the seed, any will do.
     pub fn seed(&self, typed: Option<u64>) -> Option<u64> {
-        typed.or(self.regression.as_ref().map(|regression| regression.seed))
+        let recorded = self.regression.as_ref().map(|regression| regression.seed);
+        typed.or(recorded).or((!self.scenario.needs_seed()).then_some(0))
+    }
+
+    /// Returns the arguments that select the run with `seed`. The seed is omitted if the file implies it.
+    pub fn arguments(&self, seed: u64) -> String {
+        let path = quoted(&self.path);
+        if self.seed(None) == Some(seed) { path } else { format!("{path} --seed {seed}") }
+    }
+
+    /// Returns the command line that reproduces a run.
+    pub fn replay_line(&self, ended: &Ended) -> String {
+        // Only a determinism check can detect nondeterminism, so the replay command must enable that check.
+        let twin = if ended.verdict == Verdict::Nondeterminism { " --check-determinism" } else { "" };
+        format!("kvsim run {}{twin}", self.arguments(ended.seed))
     }
 
     /// Returns the report context (replay command, wall-clock time and line width) for a run that has just finished.
     pub fn setting(&self, ended: &Ended, began: RealInstant) -> Setting {
         let wall_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        Setting { replay: replay_line(&self.path, ended), wall_ns, width: terminal::width() }
+        Setting { replay: self.replay_line(ended), wall_ns, width: terminal::width() }
     }
 
     /// Returns the scenario for a seed. Only a file with `draw = true` yields a different scenario for each seed.
@@ -124,13 +139,6 @@ pub(super) fn text(path: &Path) -> Result<String, String> {
 /// Returns an error message for the file at `path`.
 pub(super) fn complain(path: &Path, error: &std::io::Error) -> String {
     format!("kvsim: {}: {error}", path.display())
-}
-
-/// Returns the command line that reproduces a run.
-pub(super) fn replay_line(path: &Path, ended: &Ended) -> String {
-    // Only a determinism check can detect nondeterminism, so the replay command must enable that check.
-    let twin = if ended.verdict == Verdict::Nondeterminism { " --check-determinism" } else { "" };
-    format!("kvsim run {} --seed {}{twin}", quoted(path), ended.seed)
 }
 
 /// Formats a path for a command line, quoting it if it contains shell metacharacters.

@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::load::{Loaded, replay_line};
+use super::load::Loaded;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats::{self, Classes};
 use crate::sim::report::{json, text};
@@ -74,7 +74,7 @@ impl Record {
             facts: world.facts().filter(|fact| fact.1 > 0).map(|(fact, _)| fact.name().into()).collect(),
             met: met(world),
             faults: faults.collect(),
-            replay: replay_line(&loaded.path, ended),
+            replay: loaded.replay_line(ended),
         }
     }
 

@@ -11,7 +11,6 @@ use toml::Value;
 
 use super::load::{self, Loaded};
 use super::record::Record;
-use crate::sim::scenario::Scenario;
 
 const FOLDER: &str = "sim-results/regressions";
 
@@ -76,19 +75,13 @@ pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(),
     write().map_err(|error| load::complain(path, &error))
 }
 
-/// Returns the seed to record, or `None` if the scenario lists its timing explicitly and fails with the default seed.
-pub(super) fn needed_seed(scenario: &Scenario, seed: u64) -> Option<u64> {
-    (seed != 0 || scenario.timing.choices().is_none()).then_some(seed)
-}
-
 fn text(loaded: &Loaded, record: &Record) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let failed: Vec<String> = record.failed.iter().map(|name| quoted(name)).collect();
     // If the text has no `name` field, add one so that reports show the original scenario's name.
     let named = loaded.text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("name"));
     let name = if named { String::new() } else { format!("name = {}\n\n", quoted(&loaded.scenario.name)) };
-    let seed =
-        needed_seed(&loaded.scenario, record.seed).map(|seed| format!("seed = {seed}\n")).unwrap_or_default();
+    let seed = if loaded.scenario.needs_seed() { format!("seed = {}\n", record.seed) } else { String::new() };
     format!(
         "{name}{}\n\n\
          # The result of {}. Once the cause is fixed, set verdict = \"pass\".\n\

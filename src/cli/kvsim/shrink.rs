@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration as RealDuration, Instant as RealInstant};
 use std::vec::Vec;
 use std::{format, thread};
@@ -20,15 +20,18 @@ use super::save;
 use super::terminal;
 use super::typed::{Effort, Shrink};
 use crate::sim::drive::run::{self, Ended};
-use crate::sim::report::{failure, story};
-use crate::sim::shrink::attempt::{Seen, Tried};
+use crate::sim::report::{failure, story, wrap};
+use crate::sim::scenario::Scenario;
+use crate::sim::shrink::attempt::{Runner, Seen, Tried};
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
-use crate::sim::shrink::plan::Plan;
+use crate::sim::shrink::plan::{Plan, REMOVABLE};
 use crate::sim::shrink::shrinker::{Shrinker, TimeUp};
 
 /// The maximum number of operations and faults listed in a saved file's header comment.
 const TOLD: usize = 60;
+/// The width of the prose in that comment.
+const COMMENT_WIDTH: usize = 118;
 
 pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
     let loaded = load::scenario(&typed.scenario)?;
@@ -61,17 +64,17 @@ pub(super) struct Shrunk {
     /// The number of frames, syncs, requests and responses with explicit timing in the smallest run, or `None` if
     /// the run's timing is drawn from the seed.
     choices: Option<usize>,
-    /// The seed that the smallest run needs, or `None` if the run fails with the default seed.
-    seed: Option<u64>,
     /// The number of runs performed during the search.
     runs: u64,
     /// Whether the search has shown that removing any single part of the smallest run makes the failure disappear.
-    minimal: bool,
+    pub minimal: bool,
+    /// Whether the search found no smaller run, so that the saved file is the original scenario.
+    pub original: bool,
     /// Other failures encountered during the search, with their counts.
     met: BTreeMap<String, u64>,
     pub saved: PathBuf,
-    #[serde(skip)]
-    certificate: &'static str,
+    /// What is known about the size of the saved run, in words.
+    pub certificate: String,
 }
 
 /// Shrinks a failed run, saves the smallest run, and prints the result.
@@ -87,7 +90,15 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
 
 /// Finds and saves the smallest run that fails in the same way as `ended`.
 pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
-    let from = load::replay_line(&loaded.path, ended);
+    search_with(plainly, loaded, ended, effort)
+}
+
+fn plainly(scenario: Arc<Scenario>, seed: u64) -> Ended {
+    run::run(scenario, seed, false, &mut |_| {})
+}
+
+/// Returns the failure to reproduce, or the reason why the run cannot be shrunk.
+fn target(loaded: &Loaded, ended: &Ended) -> Result<Failure, String> {
     let Some((failure, _)) = Failure::all(ended).into_iter().next() else {
         return Err(format!(
             "kvsim: nothing to shrink, because the verdict is {}: only safety and liveness failures can \
@@ -101,9 +112,19 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
             "kvsim: a `{}` failure cannot be shrunk: with fewer requests, even a correct store would miss this \
              expectation. Explain the whole run instead:\n\n    {}",
             failure.check,
-            from.replacen("kvsim run", "kvsim explain", 1)
+            loaded.replay_line(ended).replacen("kvsim run", "kvsim explain", 1)
         ));
     }
+    Ok(failure)
+}
+
+fn search_with(
+    runner: Runner,
+    loaded: &Loaded,
+    ended: &Ended,
+    effort: &Effort,
+) -> Result<(Ended, Shrunk), String> {
+    let (failure, from) = (target(loaded, ended)?, loaded.replay_line(ended));
     let path = effort
         .out
         .clone()
@@ -121,7 +142,7 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
         let (operations, faults) = (plan.operations(), plan.faults().len());
         bar.set_message(format!("operations: {operations}, faults: {faults}, after {runs} runs"));
     };
-    let mut shrinker = Shrinker::new((failure, seen), &search, &tell);
+    let mut shrinker = Shrinker::new((failure, seen), runner, &search, &tell);
     let (listed, begun, minimal) = quietly(|| {
         let listed = listing::of(&loaded.scenario, &loaded.text, ended, &shrinker.failure);
         let begun = shrinker.begin(&listed);
@@ -129,82 +150,83 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
         (listed, begun, minimal)
     });
     bar.finish_and_clear();
-    explain(begun, &shrinker.failure, &from, effort)?;
-    let (small, record) = finish(&shrinker, &path, &from, minimal)?;
+    let original = !matches!(begun, Ok(true));
+    let (best, text) = match original {
+        true => (&listed, listing::unlisted(&loaded.text, &ended.world)),
+        false => (&shrinker.best, shrinker.best.text()),
+    };
+    let certificate = certificate(&shrinker.failure, begun, minimal);
+    let title = format!("The smallest run found that fails like `{from}` ({}).", shrinker.failure);
+    let small = save(runner, &path, text, [&title, &certificate])?;
     let Failure { verdict, check, kind, .. } = shrinker.failure.clone();
+    let operations = ended.world.history().len();
     let shrunk = Shrunk {
         from,
         verdict: verdict.name(),
         check,
         kind,
-        operations: [ended.world.history().len(), shrinker.best.operations()],
-        faults: [listed.faults().len(), shrinker.best.faults().len()],
-        events: [ended.world.events(), record.events],
-        choices: shrinker.best.timing.as_ref().map(|choices| choices.len()),
-        seed: save::needed_seed(small.world.scenario(), small.seed),
+        operations: [operations, if original { operations } else { best.operations() }],
+        faults: [listed.faults().len(), best.faults().len()],
+        events: [ended.world.events(), small.world.events()],
+        choices: small.world.scenario().timing.choices().map(|choices| choices.len()),
         runs: shrinker.runs,
         minimal,
+        original,
         met: shrinker.met.iter().map(|(failure, count)| (failure.to_string(), *count)).collect(),
         saved: path,
-        certificate: certificate(&shrinker.failure, minimal),
+        certificate,
     };
     Ok((small, shrunk))
 }
 
-/// Returns an error message if the search found no run to save.
-fn explain(
-    begun: Result<bool, TimeUp>,
-    failure: &Failure,
-    from: &str,
-    effort: &Effort,
-) -> Result<(), String> {
-    match begun {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(format!(
-            "kvsim: the run could not be shrunk: with its operations and faults listed explicitly, it no longer fails \
-             with {failure}. Save the whole run instead:\n\n    {from} --save"
-        )),
-        Err(TimeUp) => Err(format!(
-            "kvsim: no smaller run was found within {}. Allow more time, for example with --time 30m",
-            effort.time
-        )),
-    }
-}
-
-/// Reruns the smallest plan and saves it, with a comment describing what happens during the run.
-fn finish(shrinker: &Shrinker, path: &Path, from: &str, minimal: bool) -> Result<(Ended, Record), String> {
-    let Plan { seed, .. } = shrinker.best;
-    let loaded = load::read(path, shrinker.best.text())?;
-    let ended = run::run(loaded.scenario.clone(), seed, false, &mut |_| {});
-    let record = Record::new(&loaded, &ended);
-    let mut lines = std::vec![format!("The smallest run found that fails like `{from}`"), String::new()];
-    lines[0].push_str(&format!(" ({}).", shrinker.failure));
+/// Runs the scenario in `text` and saves it, with a comment that describes what happens during the run.
+fn save(runner: Runner, path: &Path, text: String, [title, certificate]: [&str; 2]) -> Result<Ended, String> {
+    let loaded = load::read(path, text)?;
+    // The scenario has its own entropy, so the seed does not matter.
+    let ended = runner(loaded.scenario.clone(), 0);
+    let mut lines = format!("{title}\n\n");
     let told = story::all(&ended.world);
-    lines.extend(told.iter().take(TOLD).map(|(at, told)| format!("  {:>12}  {told}", story::exact(*at))));
+    lines.extend(told.iter().take(TOLD).map(|(at, told)| format!("  {:>12}  {told}\n", story::exact(*at))));
     if told.len() > TOLD {
-        lines.push(format!("  and {} more", told.len() - TOLD));
+        lines.push_str(&format!("  and {} more\n", told.len() - TOLD));
     }
-    lines.extend([String::new(), certificate(&shrinker.failure, minimal).into()]);
-    let comment: String = lines.iter().map(|line| format!("{}\n", format!("# {line}").trim_end())).collect();
+    lines.push_str(&format!("\n{}", wrap::beside("", certificate, COMMENT_WIDTH)));
+    let comment: String = lines.lines().map(|line| format!("{}\n", format!("# {line}").trim_end())).collect();
     let loaded = Loaded { text: format!("{comment}\n{}", loaded.text), ..loaded };
-    save::write(path, &loaded, &record)?;
-    Ok((ended, record))
+    save::write(path, &loaded, &Record::new(&loaded, &ended))?;
+    Ok(ended)
 }
 
-fn certificate(failure: &Failure, minimal: bool) -> &'static str {
-    if minimal && failure.is_over_limit() {
-        "1-minimal: if any single operation, fault or timing entry is removed, the failure disappears."
-    } else if minimal {
-        "1-minimal: if any single operation, fault, timing entry, or setting outside [cluster] and [clients] is \
-         removed, the failure disappears."
-    } else {
-        "Not 1-minimal: this is the smallest run found within the time limit."
+/// States exactly what the search has shown. `begun` is the result of [`Shrinker::begin`].
+fn certificate(failure: &Failure, begun: Result<bool, TimeUp>, minimal: bool) -> String {
+    const PARTS: &str =
+        "1-minimal: the failure disappears if any single operation, fault or timing entry is removed";
+    match begun {
+        Err(TimeUp) => {
+            "Not 1-minimal: the best so far is the original run, because no smaller run was found within \
+                        the time limit. Allow more with --time."
+                .into()
+        }
+        Ok(false) => {
+            "Not 1-minimal: this is the original run, because it no longer fails in the same way once its \
+                      operations and faults are listed."
+                .into()
+        }
+        Ok(true) if !minimal => {
+            "Not 1-minimal: this is the best so far, the smallest run found within the time limit.".into()
+        }
+        Ok(true) if failure.is_over_limit() => format!("{PARTS}. The settings were not minimised."),
+        Ok(true) => format!(
+            "{PARTS}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
+             not minimised.",
+            REMOVABLE.join("], [")
+        ),
     }
 }
 
 fn text(shrunk: &Shrunk) -> String {
     let Shrunk { operations, faults, events, runs, certificate, met, saved, .. } = shrunk;
-    let mut text = format!("shrunk in {runs} runs\n");
+    let mut text = if shrunk.original { "not shrunk\n".into() } else { format!("shrunk in {runs} runs\n") };
     for (what, [before, after]) in [
         ("operations", operations.map(|count| count as u64)),
         ("faults", faults.map(|count| count as u64)),
@@ -223,7 +245,8 @@ fn text(shrunk: &Shrunk) -> String {
         (format!("kvsim run {saved}"), "runs it again"),
         (format!("kvsim replay {saved}"), "shows whether it still fails"),
     ];
-    format!("{text}  saved as {saved}\n{}", failure::next(&commands, terminal::width()))
+    let width = terminal::width();
+    wrap::lines(&format!("{text}  saved as {saved}\n"), width) + &failure::next(&commands, width)
 }
 
 /// Runs up to `count` attempts on `jobs` threads. Returns the results in order, up to and including the first
@@ -268,4 +291,42 @@ fn progress_bar() -> ProgressBar {
         ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(RealDuration::from_millis(100));
     bar
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, fs, process};
+
+    use super::*;
+    use crate::sim::world::World;
+    use crate::sim::world::operation::{Class, Kind};
+
+    /// Runs a scenario as if the core panicked once a delete has succeeded.
+    fn panicking(scenario: Arc<Scenario>, seed: u64) -> Ended {
+        run::run_told(scenario, seed, false, &mut |_| {}, &mut |world: &mut World| {
+            let mut history = world.history().iter();
+            let delete = history.position(|one| one.kind == Kind::Delete && one.class() == Class::Ok);
+            assert!(delete.is_none(), "planted in operation {delete:?}");
+        })
+    }
+
+    #[test]
+    fn a_run_that_panics_shrinks_to_a_minimal_plan() {
+        let text = "[cluster]\nnodes = 2\n[run]\nduration = '1s'\n[network]\nloss = '1%'\n\
+                    [clients]\ncount = 2\nkeys = 3\nmix = { get = 5, put = 5, delete = 1 }\n\
+                    [[fault]]\npause = { at = '100ms', for = '10ms', node = 'n2' }\n";
+        let loaded = load::read(Path::new("panics.toml"), text.into()).expect("a scenario");
+        let ended = panicking(listing::recording(&loaded.scenario), 1);
+        let path = env::temp_dir().join(format!("kvsim-{}-panics.toml", process::id()));
+        let effort = Effort { jobs: Some(1), out: Some(path.clone()), ..Effort::default() };
+        let (_, shrunk) = search_with(panicking, &loaded, &ended, &effort).expect("a plan");
+        let saved = load::scenario(&path).expect("the saved plan");
+        fs::remove_file(path).expect("the file can be removed");
+        assert_eq!((shrunk.check.as_str(), shrunk.operations[1], shrunk.faults), ("panic", 1, [1, 0]));
+        assert!(shrunk.operations[0] > 1 && saved.text.contains("\n# 1-minimal"), "{}", saved.text);
+        let again = panicking(saved.scenario.clone(), 7);
+        assert!(again.reasons[0].contains("planted"), "{:?}", again.reasons);
+        assert!(failure::page(&again, 100).contains(" del k0"), "the page lists the last operations");
+        assert!(plainly(saved.scenario, 7).reasons.is_empty(), "the plan passes without the panic");
+    }
 }

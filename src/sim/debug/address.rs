@@ -12,15 +12,20 @@ use crate::sim::world::{Change, World};
 
 /// Returns the address of the current moment.
 pub fn of(session: &Session) -> String {
-    let edits = session.edits().iter().map(|(at, edit)| match edit {
-        Edit::Next(Change::Omit) => format!("{at}; omit; "),
-        Edit::Next(Change::Delay(by)) => format!("{at}; delay {}ns; ", by.0),
-        Edit::Reseed(salt) => format!("{at}; reseed {salt}; "),
-        Edit::Calm => format!("{at}; calm; "),
-        Edit::Reboot(node) => format!("{at}; reboot n{}; ", node + 1),
-        Edit::Faults { typed, .. } => format!("{at}; fault {typed}; "),
-    });
+    let edits = session.edits().iter().map(|(at, edit)| format!("{at}; {}; ", command(edit)));
     format!("{}{}:{}", edits.collect::<String>(), session.events(), fingerprint(session.world()))
+}
+
+/// Returns the command that makes a change.
+pub fn command(edit: &Edit) -> String {
+    match edit {
+        Edit::Next(Change::Omit) => "omit".into(),
+        Edit::Next(Change::Delay(by)) => format!("delay {}ns", by.0),
+        Edit::Reseed(salt) => format!("reseed {salt}"),
+        Edit::Calm => "calm".into(),
+        Edit::Reboot(node) => format!("reboot n{}", node + 1),
+        Edit::Faults { typed, .. } => format!("fault {typed}"),
+    }
 }
 
 pub fn fingerprint(world: &World) -> String {

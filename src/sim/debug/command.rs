@@ -30,7 +30,7 @@ pub const COMMANDS: [(&str, &str); 28] = [
     ("goto end", "go to the end of the run"),
     ("until CONDITION", "run forward until a condition becomes true"),
     ("since CONDITION", "rewind to when a condition last became true"),
-    ("show", "show the cluster"),
+    ("show", "show the cluster and its state hash"),
     ("show n3", "show a node's view of the cluster and what it is waiting for"),
     ("show KEY", "show each node's data for a key"),
     ("frames [n3]", "list the frames in flight, or only those to or from a node"),
@@ -221,6 +221,10 @@ impl Debugger {
         let now = self.session.events();
         let mut end = now;
         let parsed = Condition::parse(self.session.world(), words)?;
+        let mut present = parsed.clone();
+        present.begin(self.session.world());
+        let is_past = !present.holds() && !present.is_momentary();
+        let past = if is_past { "no longer true; it last became true here\n" } else { "" };
         for start in self.session.stretches() {
             let mut condition = parsed.clone();
             self.session.go_to(start);
@@ -237,7 +241,8 @@ impl Debugger {
             }
             if let Some(found) = found {
                 self.session.go_to(found);
-                return Ok(self.place());
+                let Reply { text, data } = self.place();
+                return Ok(Reply { text: format!("{past}{text}"), data });
             }
             end = start;
         }
@@ -272,9 +277,20 @@ impl Debugger {
     }
 
     fn change(&mut self, edit: Edit) -> Answer {
-        self.session.edit(edit);
-        let Reply { text, data } = self.place();
-        Ok(Reply { text: format!("change applied. Use `verdict` to see the new outcome\n{text}"), data })
+        if let Some(obstacle) = self.session.obstacle(&edit) {
+            return Err(obstacle.into());
+        }
+        let discarded = self.session.edit(edit).into_iter();
+        let discarded: Vec<String> =
+            discarded.map(|(at, edit)| format!("`{}` after #{at}", address::command(&edit))).collect();
+        let Reply { text, mut data } = self.place();
+        let notices: String =
+            discarded.iter().map(|edit| format!("discarded the later change {edit}\n")).collect();
+        data["discarded"] = discarded.into();
+        Ok(Reply {
+            text: format!("change applied. Use `verdict` to see the new outcome\n{notices}{text}"),
+            data,
+        })
     }
 
     /// Injects a fault. The syntax is the same as in a scenario file, but `at` may be omitted.

@@ -16,7 +16,7 @@ use crate::sim::world::host::host_of;
 
 /// The syntax and meaning of each condition.
 pub const CONDITIONS: [(&str, &str); 6] = [
-    ("n3 has KEY", "a node has data for a key"),
+    ("n3 has KEY", "a node has data or a hint for a key"),
     ("KEY changes", "a key's data changes on any node"),
     ("KEY differs", "running replicas of a key have different data"),
     ("n2 down n5", "n2 believes that n5 is down"),
@@ -26,7 +26,7 @@ pub const CONDITIONS: [(&str, &str); 6] = [
 
 #[derive(Clone, Debug)]
 enum What {
-    Has(usize),
+    Has(usize, Bytes),
     Changes,
     Differs(Bytes),
     /// The first host considers the second one down, under any of its identities.
@@ -64,7 +64,7 @@ impl Condition {
     pub fn parse(world: &World, words: &[&str]) -> Result<Condition, String> {
         let key = |key: &str| Bytes::from(key);
         let (what, of) = match *words {
-            [who, "has", of] => (What::Has(node(world, who)?), Some(key(of))),
+            [who, "has", of] => (What::Has(node(world, who)?, key(of)), Some(key(of))),
             [of, "changes"] => (What::Changes, Some(key(of))),
             [of, "differs"] => (What::Differs(key(of)), Some(key(of))),
             [who, "down", whom] => (What::Down(node(world, who)?, node(world, whom)?), None),
@@ -117,16 +117,23 @@ impl Condition {
     /// returned for that event.
     pub fn after(&mut self, world: &World, is_wanted: bool) -> bool {
         let is_met = self.is_met(world) || is_wanted;
-        let is_momentary = matches!(self.what, What::Changes | What::Fact(..) | What::Event(_) | What::On(_));
         let was = std::mem::replace(&mut self.was, is_met);
-        is_met && (!was || is_momentary)
+        is_met && (!was || self.is_momentary())
+    }
+
+    /// Returns whether the condition is about an event rather than a state.
+    pub fn is_momentary(&self) -> bool {
+        matches!(self.what, What::Changes | What::Fact(..) | What::Event(_) | What::On(_))
     }
 
     fn is_met(&mut self, world: &World) -> bool {
         let changed = self.watched.as_mut().is_some_and(|watched| !watched.changed(world).is_empty());
         let data = |node: usize| self.watched.as_ref().map_or("", |watched| watched.data(node));
         match &mut self.what {
-            What::Has(node) => world.hosts()[*node].is_up() && data(*node) != "nothing",
+            What::Has(node, key) => {
+                let core = world.hosts()[*node].node.as_ref();
+                core.is_some_and(|core| data(*node) != "nothing" || core.keeps_hint(key))
+            }
             What::Changes => changed,
             What::Differs(key) => {
                 let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key)));

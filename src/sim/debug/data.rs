@@ -24,6 +24,7 @@ use crate::sim::explain::words;
 use crate::sim::judge::history::{self, text};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::failure::Summary;
+use crate::sim::report::json::hash;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::host::Host;
@@ -39,6 +40,7 @@ pub fn cluster(world: &World) -> Value {
     json!({
         "event": world.events(),
         "at_ns": world.now().0,
+        "state_hash": hash(world.state_hash()),
         "nodes": world.hosts().iter().map(node).collect::<Value>(),
         "faults": show::faults(world).collect::<Value>(),
         "waiting": world.open_indices().map(|index| operation(world, index)).collect::<Value>(),

@@ -215,17 +215,35 @@ impl Session {
         run::run_told(Arc::new(world.scenario().clone()), world.seed(), false, &mut |_| {}, &mut tell)
     }
 
-    /// Changes what happens after the current moment.
-    pub fn edit(&mut self, edit: Edit) {
+    /// Returns the reason why `edit` would have no effect at the current moment, if there is one.
+    pub fn obstacle(&self, edit: &Edit) -> Option<&'static str> {
+        // The calm is an event of its own, so the world does not know of one that has only just been ordered.
+        let is_ordered = |(at, edit): &(u64, Edit)| *at <= self.events() && matches!(edit, Edit::Calm);
+        let is_calm = self.world().is_calm() || self.edits.iter().any(is_ordered);
+        match *edit {
+            _ if self.is_over() => Some("the run has ended, so nothing is left to change: go back first"),
+            Edit::Faults { .. } if is_calm => {
+                Some("no fault starts in the calm phase: go back first, or use `reboot`")
+            }
+            Edit::Calm if is_calm => Some("the calm phase has already begun"),
+            Edit::Reboot(node) if !self.world().hosts()[node].is_up() => Some("that node is not running"),
+            _ => None,
+        }
+    }
+
+    /// Changes what happens after the current moment. Later changes are discarded and returned, because their event
+    /// numbers lose their meaning.
+    pub fn edit(&mut self, edit: Edit) -> Vec<(u64, Edit)> {
         let events = self.events();
         apply(&mut self.now.world, &edit);
-        self.edits.retain(|(at, _)| *at <= events);
+        let discarded = self.edits.split_off(self.edits.partition_point(|(at, _)| *at <= events));
         self.edits.push((events, edit));
         self.copies.retain(|at, _| *at < events);
         self.nearby = None;
         if events == 0 {
             self.copies.insert(0, Snapshot::of(&self.now));
         }
+        discarded
     }
 
     /// Undoes the last change and rewinds to the moment at which it was made. Returns false if there is nothing to
@@ -351,7 +369,9 @@ mod tests {
         let future = |salt: Option<u64>| {
             let mut session = session();
             session.go_to(1_000);
-            salt.into_iter().for_each(|salt| session.edit(Edit::Reseed(salt)));
+            if let Some(salt) = salt {
+                session.edit(Edit::Reseed(salt));
+            }
             let past = session.world().trace_hash();
             session.go_to(1_200);
             (past, session.world().trace_hash())

@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::sim::explain::{watched, words};
 use crate::sim::judge::inspect::Inspect;
-use crate::sim::report::story;
+use crate::sim::report::{json, story};
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::host::Host;
@@ -17,6 +17,7 @@ use crate::sim::world::host::Host;
 /// Describes the cluster: which nodes are running, which faults are active, and what clients are waiting for.
 pub fn cluster(world: &World) -> String {
     let mut text = format!("{}, events so far: {}\n", story::exact(world.now()), world.events());
+    text.push_str(&format!("  state hash {}\n", json::hash(world.state_hash())));
     for (number, host) in world.hosts().iter().enumerate() {
         text.push_str(&format!("  n{:<3} {}\n", number + 1, state(host)));
     }

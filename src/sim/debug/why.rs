@@ -17,6 +17,8 @@ use crate::node::fact::Fact;
 use crate::sim::explain::causes::Causes;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
+use crate::sim::explain::watched;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::{stats, story};
 use crate::sim::world::operation::Operation;
 
@@ -53,25 +55,32 @@ fn draw(rows: &[Row], width: usize) -> String {
     Diagram::new(&rows, &kept, ROWS_MAX / 2).text(width)
 }
 
-/// Traces the origin of a node's data for a key: which node or client sent it, where the sender got it, and so on.
+/// Traces the origin of a node's data or hint for a key: which node or client sent it, where the sender got it, and so
+/// on.
 pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> Reply {
     let Recorder { rows, causes, .. } = repeat(session, Some(key.clone()), &mut |_| {});
     let addressed = format!(" to n{}: {}: ", node + 1, key.escape_ascii());
     let frames = show::frames(session.world(), Some(node));
     let coming: String = frames.split_inclusive('\n').filter(|frame| frame.contains(&addressed)).collect();
     let coming = if coming.is_empty() { coming } else { format!("still in flight\n{coming}") };
-    let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
-    let hinted = format!("n{} has a hint", node + 1);
-    let is_hint = |row: &Row| row.changes.contains(&hinted);
-    let Some(place) = rows.iter().rposition(is_change).or_else(|| rows.iter().rposition(is_hint)) else {
-        let text = format!("n{} has never had data for {}\n{coming}", node + 1, key.escape_ascii());
-        return Reply { text, data: json!({ "events": [] }) };
+    let (host, name) = (&session.world().hosts()[node], format!("n{}", node + 1));
+    let now = watched::read(host, key);
+    let has_data = host.is_up() && now != "nothing";
+    let holds = has_data || host.node.as_ref().is_some_and(|node| node.keeps_hint(key));
+    let says = |row: &Row, what: &str| row.changes.contains(&format!("{name} has {what}"));
+    let is_last_step =
+        |row: &Row| row.changed.contains(&(node as u32 + 1)) || (!has_data && says(row, "a hint"));
+    let Some(place) = rows.iter().rposition(is_last_step) else {
+        let text = format!("{name} has never had data for {}\n{coming}", key.escape_ascii());
+        return Reply { text, data: json!({ "holds": false, "events": [] }) };
     };
+    let past = if holds { String::new() } else { format!("no longer true: {name} now has {now}\n") };
     let row = &rows[place];
     let dot = row.gained.last().or(row.carried.last()).copied();
     let writer = dot.and_then(|dot| writer(session, key, dot));
-    let path = origin(&rows[..=place], dot, writer.as_ref(), &causes);
-    Reply { text: draw(&path, width) + &coming, data: json!({ "events": path }) }
+    let mut path = origin(&rows[..=place], dot, writer.as_ref(), &causes);
+    path.extend(rows[place + 1..].iter().find(|row| !holds && says(row, "deleted its hint")).cloned());
+    Reply { text: past + &draw(&path, width) + &coming, data: json!({ "holds": holds, "events": path }) }
 }
 
 /// Returns the operation that was acknowledged with `dot`. Its response may still be to come.

@@ -46,6 +46,8 @@ pub struct Heals {
     clones: u64,
     events: u64,
     slowest: Duration,
+    /// The time at which the last clone was judged.
+    pub judged: Instant,
     /// The creation time of the clone that is being healed.
     underway: Option<Instant>,
 }
@@ -59,6 +61,7 @@ impl Heals {
             clones: 0,
             events: 0,
             slowest: Duration::ZERO,
+            judged: Instant::ZERO,
             underway: None,
         }
     }
@@ -84,7 +87,7 @@ impl Heals {
         self.events += clone.world.events() - world.events();
         self.slowest = self.slowest.max(clone.world.now().since(began));
         let Simulation { world, judge } = clone;
-        self.underway = None;
+        (self.underway, self.judged) = (None, world.now());
         let healed = |reasons: Vec<String>| -> Vec<String> {
             reasons.into_iter().map(|reason| format!("healed at {began}: {reason}")).collect()
         };

@@ -24,6 +24,7 @@ pub struct Simulation {
 
 impl Simulation {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Simulation {
+        let seed = scenario.entropy.0.unwrap_or(seed);
         let judge = Judge::new(&scenario, seed);
         Simulation { world: World::new(scenario, seed), judge }
     }

@@ -14,8 +14,13 @@ use std::vec::Vec;
 use super::record::{Kind, Lane, Row};
 use crate::sim::report::{story, wrap};
 
-/// The distance between adjacent participants, in columns.
-const STEP: usize = 6;
+/// The largest and the smallest distance between adjacent participants, in columns.
+const STEP_MAX: usize = 6;
+const STEP_MIN: usize = 2;
+/// The width of a row's mark, event number and time.
+const MARGIN: usize = 24;
+/// The participants move closer together if the descriptions would have fewer columns than this.
+const ROOM: usize = 28;
 /// The participants' names are repeated after this many rows so that they stay in view.
 pub const NAMES_EVERY: usize = 24;
 
@@ -57,33 +62,52 @@ impl<'a> Diagram<'a> {
         self.marks.get(&row.event).copied().filter(|_| row.kind != Kind::Lost)
     }
 
-    /// Renders the diagram as text, with a newline after each row.
+    /// Renders the diagram as text, with a newline after each row. If the participants' lines do not fit into `width`,
+    /// each row names its participants instead.
     pub fn text(&self, width: usize) -> String {
-        let heads: String = self.lanes.iter().map(|lane| format!("{:<STEP$}", lane.to_string())).collect();
+        let step = |room: usize| width.saturating_sub(MARGIN + room) / self.lanes.len().max(1);
+        let step = (step(wrap::ROOM_MIN) >= STEP_MIN).then(|| step(ROOM).clamp(STEP_MIN, STEP_MAX));
         let mut text = String::new();
         for (number, (skipped, row)) in self.rows.iter().enumerate() {
-            if number.is_multiple_of(NAMES_EVERY) && !heads.is_empty() {
-                text.push_str(&format!("{:24}{}\n", "", heads.trim_end()));
+            if let Some(step) = step.filter(|_| number.is_multiple_of(NAMES_EVERY)) {
+                text.push_str(&self.names(step));
             }
             if *skipped > 0 {
-                text.push_str(&format!("{:24}events not shown: {skipped}\n", ""));
+                text.push_str(&wrap::beside(
+                    &" ".repeat(MARGIN),
+                    &format!("events not shown: {skipped}"),
+                    width,
+                ));
             }
             let (mark, event) = (self.mark(row).unwrap_or(' '), format!("#{}", row.event));
-            let head = format!("{mark} {event:>7} {:>12}  {}", story::exact(row.at), self.arrow(row));
+            let who = step.map_or_else(|| ends(row), |step| self.arrow(row, step));
+            let head = format!("{mark} {event:>7} {:>12}  {who}", story::exact(row.at));
             text.push_str(&wrap::beside(&head, &described(row), width));
         }
         text
     }
 
-    fn arrow(&self, row: &Row) -> String {
-        let mut cells = std::vec![' '; self.lanes.len() * STEP];
-        (0..self.lanes.len()).for_each(|lane| cells[lane * STEP] = '│');
+    /// Returns the participants' names, each above its line. Names that would touch take turns on several rows.
+    fn names(&self, step: usize) -> String {
+        let names: Vec<String> = self.lanes.iter().map(ToString::to_string).collect();
+        let rows = names.iter().map(|name| (name.len() + 1).div_ceil(step)).max().unwrap_or_default();
+        let row = |first: usize| {
+            let names = names.iter().skip(first).step_by(rows);
+            let names: String = names.map(|name| format!("{name:0$}", rows * step)).collect();
+            format!("{}{}\n", " ".repeat(MARGIN + first * step), names.trim_end())
+        };
+        (0..rows.min(names.len())).map(row).collect()
+    }
+
+    fn arrow(&self, row: &Row, step: usize) -> String {
+        let mut cells = std::vec![' '; self.lanes.len() * step];
+        (0..self.lanes.len()).for_each(|lane| cells[lane * step] = '│');
         match (self.place(row.from), self.place(row.to)) {
             (Some(from), Some(to)) if from != to => {
-                let (low, high) = (from.min(to) * STEP, from.max(to) * STEP);
+                let (low, high) = (from.min(to) * step, from.max(to) * step);
                 cells[low..=high].fill('─');
-                (from.min(to) + 1..from.max(to)).for_each(|lane| cells[lane * STEP] = '┼');
-                cells[from * STEP] = '●';
+                (from.min(to) + 1..from.max(to)).for_each(|lane| cells[lane * step] = '┼');
+                cells[from * step] = '●';
                 let head = if row.kind == Kind::Lost {
                     '✗'
                 } else if from < to {
@@ -92,14 +116,20 @@ impl<'a> Diagram<'a> {
                     '◀'
                 };
                 // The arrowhead is next to the recipient's line.
-                cells[to * STEP] = '│';
-                cells[if from < to { to * STEP - 1 } else { to * STEP + 1 }] = head;
+                cells[to * step] = '│';
+                cells[if from < to { to * step - 1 } else { to * step + 1 }] = head;
             }
-            (_, Some(at)) => cells[at * STEP] = '●',
+            (_, Some(at)) => cells[at * step] = '●',
             _ => {}
         }
         cells.into_iter().collect()
     }
+}
+
+/// Names the sender and the recipient of a row, such as `n1 ▶ n2`.
+fn ends(row: &Row) -> String {
+    let names: Vec<String> = [row.from, row.to].iter().flatten().map(ToString::to_string).collect();
+    format!("{:10} ", names.join(" ▶ "))
 }
 
 /// Describes a row, including any resulting data changes and the facts that the nodes reported.
@@ -122,6 +152,21 @@ mod tests {
     fn row(event: u64, kind: Kind, from: Lane, to: Lane, what: &str) -> Row {
         let row = Row::new(event, Instant(event * 1_000_000), kind, what.into());
         Row { from: Some(from), to: Some(to), ..row }
+    }
+
+    #[test]
+    fn a_diagram_with_many_participants_fits_into_the_terminal() {
+        let what = "asks to store a value with a description that takes up more than one line";
+        let rows: Vec<Row> = (1..12)
+            .map(|node| row(node.into(), Kind::Frame, Lane::Client(18), Lane::Node(node), what))
+            .collect();
+        let marks = BTreeMap::new();
+        for (width, part) in
+            [(120, "c18  n1   n2"), (80, "\n                          n1  n3"), (40, "c18 ▶ n11")]
+        {
+            let text = Diagram::new(&rows, &marks, 99).text(width);
+            assert!(text.contains(part) && text.lines().all(|line| line.chars().count() <= width), "{text}");
+        }
     }
 
     #[test]

@@ -13,12 +13,11 @@ use serde_json::{Value, json};
 use super::causes::Causes;
 use super::chances::{self, Chance};
 use super::diagram::Diagram;
-use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER};
+use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER, succeeded};
 use super::outage::Outage;
 use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
 use super::{drawing, narrative};
-use crate::base::time::Instant;
 use crate::node::fact::Fact;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
@@ -29,6 +28,7 @@ use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 use crate::sim::world::host::host_of;
+use crate::sim::world::operation::Operation;
 
 /// The total event budget for each kind of rerun. The budget limits the number of reruns.
 const EVENTS_MAX: u64 = 600_000;
@@ -65,7 +65,7 @@ impl<'a> Explanation<'a> {
         let key = key
             .or_else(|| ended.world.history().iter().rfind(|one| one.is_write()).map(|one| one.key.clone()));
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
-        let end = finding.as_ref().and_then(end_of);
+        let end = finding.as_ref().and_then(failure::seen_at);
         let audit = end.filter(|_| trial.failure.check == "audit");
         let outage = audit.and_then(|at| Outage::act_out(&trial, key.clone(), at));
         let losses =
@@ -96,7 +96,7 @@ impl<'a> Explanation<'a> {
         }
         needed.losses = losses;
         needed.mark(&rows, &causes);
-        let mut nearest = needed.nearest(&trial, key.as_ref());
+        let mut nearest = needed.nearest(&trial, key.as_ref(), &witnesses(ended, finding.as_ref()), map);
         if end.is_none() {
             let matters = |row: &Row| {
                 row.kind == Kind::Response
@@ -161,9 +161,9 @@ impl<'a> Explanation<'a> {
         let (diagram, width) = (self.diagram(), self.setting.width);
         let mut text = failure::page(self.ended, width);
         if let Some(from) = &self.from {
-            text.push_str(&format!(
-                "\nThis is the smallest run found that fails in the same way as\n  {from}\n"
-            ));
+            let note =
+                wrap::beside("", "This is the smallest run found that fails in the same way as", width);
+            text.push_str(&format!("\n{note}{}", wrap::command(from, width)));
         }
         let story = narrative::tell(&diagram).into_iter().map(|sentence| {
             wrap::beside(&format!("{:>9}  ", format!("#{}", sentence.event)), &sentence.text, width)
@@ -233,14 +233,15 @@ impl<'a> Explanation<'a> {
             "glossary": self.glossary(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {
-                json!({ "address": address(nearest), "text": self.way_out(), "rows": nearest.rows })
+                let Nearest { hides, rows, .. } = nearest;
+                json!({ "address": address(nearest), "text": self.way_out(), "hides": hides, "rows": rows })
             }),
         })
     }
 
     /// Describes the change that makes the run pass and the first operation whose result differs.
     fn way_out(&self) -> String {
-        let Some(Nearest { event, change, ended, .. }) = &self.nearest else {
+        let Some(Nearest { event, change, ended, hides, .. }) = &self.nearest else {
             return "None of the attempted changes makes the run pass.".into();
         };
         let row = self.rows.iter().find(|row| row.event == *event && row.kind != Kind::Lost);
@@ -257,6 +258,12 @@ impl<'a> Explanation<'a> {
                 " The first result that differs is {}.",
                 story::numbered(&ended.world, index)
             ));
+        }
+        if *hides {
+            text.push_str(
+                " This change may only hide the failure: no passing run was found in which the operations that show \
+                 the failure still succeed.",
+            );
         }
         text
     }
@@ -320,10 +327,17 @@ fn causes(needed: &Needed) -> String {
         .fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
-/// Returns the time at which the failure became visible. A finding from the `durable` check records only when the write
-/// was made, not when it was lost.
-fn end_of(finding: &Finding) -> Option<Instant> {
-    finding.at.filter(|_| finding.check != "durable")
+/// Returns the successful operations that show the failure: those that the finding names, or else all those on its key.
+/// Each is identified by its client and its position among that client's operations, because a change moves its start.
+fn witnesses(ended: &Ended, finding: Option<&Finding>) -> BTreeSet<(u32, usize)> {
+    let Some(finding) = finding else { return BTreeSet::new() };
+    let is_witness = |one: &Operation| match finding.operations.is_empty() {
+        true => Some(&one.key) == finding.key.as_ref(),
+        false => {
+            finding.operations.iter().any(|named| (named.client, named.start) == (one.client, one.start))
+        }
+    };
+    succeeded(ended).filter(|(_, one)| is_witness(one)).map(|(place, _)| place).collect()
 }
 
 /// Returns the frames among the `later` rows that were sent by the time of event `last` and that carry the key's data.

@@ -19,6 +19,7 @@ use crate::base::time::Duration;
 use crate::sim::drive::run::Ended;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::Change;
+use crate::sim::world::operation::{Class, Operation};
 
 /// The marks used for needed events in a diagram.
 pub const OMITTED: char = '*';
@@ -83,6 +84,8 @@ pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<Option<
 pub struct Nearest {
     pub event: u64,
     pub change: Change,
+    /// Whether an operation that shows the failure no longer succeeds, so that the checks may simply miss the failure.
+    pub hides: bool,
     pub ended: Ended,
     pub rows: Vec<Row>,
 }
@@ -167,24 +170,46 @@ impl Needed {
     }
 
     /// Finds the passing run that shares the longest prefix with the failing run. Omitting a request or a fault says
-    /// little about the cause, so such omissions are tried last. If no run passes, returns a vacuous one.
-    pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
+    /// little about the cause, so such omissions are tried last. A run in which one of the `witnesses` no longer
+    /// succeeds says even less, and is returned only if no other run passes. If none passes, returns a vacuous one.
+    pub fn nearest(
+        &self,
+        trial: &Trial,
+        key: Option<&Bytes>,
+        witnesses: &BTreeSet<(u32, usize)>,
+        map: &Map,
+    ) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
         let mut changes: Vec<(u64, Change)> = self.frames.iter().map(omitted).chain(delayed).collect();
         changes.sort_by_key(|(event, _)| *event);
-        let mut vacuous = None;
+        let mut found = Vec::new();
         for (event, change) in self.others.iter().map(omitted).chain(changes).rev() {
-            let (ended, recorder) = trial.record(key.cloned(), Some((event, change)));
-            let nearest = Nearest { event, change, ended, rows: recorder.rows };
-            match nearest.ended.verdict {
-                Verdict::Pass => return Some(nearest),
-                Verdict::Vacuous => vacuous = vacuous.or(Some(nearest)),
-                _ => {}
+            let ended = trial.changed(event, change);
+            let hides = !witnesses.is_subset(&succeeded(&ended).map(|(place, _)| place).collect());
+            if matches!(ended.verdict, Verdict::Pass | Verdict::Vacuous) {
+                found.push((ended.verdict != Verdict::Pass, hides, event, change));
+            }
+            let is_late = map(1, &|_| true) == [None];
+            if is_late || (ended.verdict == Verdict::Pass && !hides) {
+                break;
             }
         }
-        vacuous
+        let (_, hides, event, change) =
+            found.into_iter().min_by_key(|(is_vacuous, hides, ..)| (*is_vacuous, *hides))?;
+        let (ended, recorder) = trial.record(key.cloned(), Some((event, change)));
+        Some(Nearest { event, change, hides, ended, rows: recorder.rows })
     }
+}
+
+/// Returns the successful operations, each with its client and its position among that client's operations.
+pub fn succeeded(ended: &Ended) -> impl Iterator<Item = ((u32, usize), &Operation)> {
+    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    ended.world.history().iter().filter_map(move |operation| {
+        let count = counts.entry(operation.client).or_default();
+        *count += 1;
+        (operation.class() == Class::Ok).then_some(((operation.client, *count), operation))
+    })
 }
 
 /// Returns the rows from the first request or fault onwards.

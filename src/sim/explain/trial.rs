@@ -29,10 +29,15 @@ impl Trial {
         run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, tell)
     }
 
+    /// Reruns the simulation with one event changed.
+    pub fn changed(&self, event: u64, change: Change) -> Ended {
+        let mut change = Some((event, change));
+        self.run(&mut |world| apply(&mut change, world))
+    }
+
     /// Returns whether the run still fails in the same way when `event` is changed.
     pub fn fails_despite(&self, event: u64, change: Change) -> bool {
-        let mut change = Some((event, change));
-        Seen::of(&self.run(&mut |world| apply(&mut change, world)), &self.failure).is_some()
+        Seen::of(&self.changed(event, change), &self.failure).is_some()
     }
 
     /// Returns whether the run still fails in the same way when every frame described by `what` is dropped from event

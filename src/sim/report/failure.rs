@@ -9,9 +9,11 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::{Setting, story, wrap};
+use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::World;
@@ -22,6 +24,11 @@ pub const LINES_MAX: usize = 25;
 /// The maximum number of operations to show.
 const SHOWN: usize = 6;
 const FAULTS_SHOWN: usize = 3;
+/// The number of operations that a short report keeps in any case: one that reveals the failure, and one that it
+/// contradicts.
+const KEPT: usize = 2;
+/// The maximum number of lines for commands in a short report.
+const COMMAND_LINES: usize = 9;
 /// The manual page that lists each check and the promise it verifies.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
@@ -33,7 +40,7 @@ pub type Suggestion = (String, &'static str);
 pub struct Summary {
     pub promised: String,
     pub seen: String,
-    /// The key, nodes and time involved in the failure, where known.
+    /// The key, nodes and time involved in the failure.
     pub place: String,
     /// The operations and faults involved, with their times.
     pub context: Vec<(String, String)>,
@@ -45,51 +52,132 @@ impl Summary {
     pub fn of(ended: &Ended) -> Option<Summary> {
         let failed = ended.checks.iter().filter(|check| !check.ok);
         let also_failed = failed.skip(1).map(|check| check.name).collect();
-        let Some((check, finding)) = main_finding(ended) else {
-            let summary = Summary { seen: ended.reasons.join("; "), also_failed, ..Summary::default() };
-            return (ended.verdict != Verdict::Pass).then_some(summary);
-        };
-        let name = if finding.check.is_empty() { check.name } else { finding.check };
-        let mut seen = format!("{name}: {}", finding.text);
-        if check.count > 1 {
-            seen.push_str(&format!(" (and {} similar)", check.count - 1));
+        let mut summary = Summary { seen: ended.reasons.join("; "), also_failed, ..Summary::default() };
+        let main = main_finding(ended);
+        if let Some((check, finding)) = main {
+            let name = if finding.check.is_empty() { check.name } else { finding.check };
+            (summary.promised, summary.seen) = (promise(name), format!("{name}: {}", finding.text));
+            summary.seen.extend((check.count > 1).then(|| format!(" (and {} similar)", check.count - 1)));
         }
-        let mut place = Vec::new();
-        place.extend(finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii())));
-        place.extend(finding.nodes.iter().map(ToString::to_string));
-        place.extend(finding.at.map(|at| format!("at {}", story::exact(at))));
-        let context = context(&ended.world, finding);
-        Some(Summary { promised: promise(name), seen, place: place.join(", "), context, also_failed })
+        if let Some(moment) = Moment::of(ended) {
+            // A panic has no finding.
+            let unknown = Finding::new("panic", String::new());
+            let finding = main.map_or(&unknown, |(_, finding)| finding);
+            let key = finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii()));
+            let place: Vec<String> =
+                key.into_iter().chain(nodes(&ended.world, finding)).chain([moment.told]).collect();
+            (summary.place, summary.context) = (place.join(", "), context(&ended.world, finding));
+        }
+        (ended.verdict != Verdict::Pass).then_some(summary)
     }
 
-    /// Formats the summary, shortening its longest parts to fit within `most` lines.
-    fn text(&self, width: usize, most: usize) -> String {
-        let part = |title, body: &str| match body {
+    /// Returns the parts of the summary, with the given lines of its context. `each` limits the number of lines of each
+    /// entry, except for the place.
+    fn parts(&self, context: &[(String, String)], each: usize, width: usize) -> Vec<String> {
+        let part = |title, body: &str, most| match body {
             "" => String::new(),
-            _ => format!("\n{}", wrap::paragraph(title, body, width)),
+            _ => wrap::first_lines(&wrap::paragraph(title, body, width), most),
         };
-        let parts = |context: &[(String, String)]| {
-            let context =
-                context.iter().map(|(at, told)| wrap::beside(&format!("  {at:>12}  "), told, width));
-            [
-                part("promised", &self.promised),
-                part("seen", &self.seen),
-                part("where", &self.place) + &context.collect::<String>(),
-                part("also failed", &self.also_failed.join(", ")),
-            ]
+        let hidden = self.context.len() - context.len();
+        let hidden = if hidden > 0 { format!(" ({hidden} more with --verbose)") } else { String::new() };
+        let line = |(at, told): &(String, String)| {
+            wrap::first_lines(&wrap::beside(&format!("  {at:>12}  "), told, width), each)
         };
-        // The last operations reveal the failure, so the earliest lines make room for them: first other operations,
-        // then faults.
-        let mut context = self.context.clone();
-        while context.len() > 2 && parts(&context).concat().lines().count() > most {
-            let earlier = &context[..context.len() - 2];
-            context.remove(earlier.iter().position(|(_, told)| told.starts_with("op ")).unwrap_or(0));
+        std::vec![
+            part("promised", &self.promised, each),
+            part("seen", &self.seen, each.saturating_add(1)),
+            part("where", &(self.place.clone() + &hidden), usize::MAX)
+                + &context.iter().map(line).collect::<String>(),
+            part("also failed", &self.also_failed.join(", "), each),
+        ]
+    }
+
+    /// Formats the summary, the `story` and the `picture` within `most` lines. To make room, it drops the blank lines,
+    /// then the end of very long parts, then the earliest operations and faults, and then more of each part.
+    fn fitted(&self, story: &str, picture: &str, width: usize, most: usize) -> String {
+        let (mut context, mut each, mut gap) = (self.context.clone(), most, "\n");
+        loop {
+            let mut parts = self.parts(&context, each, width);
+            parts.extend(
+                (!story.is_empty()).then(|| wrap::first_lines(&wrap::beside("", story, width), each + 1)),
+            );
+            let text = joined(&parts, gap) + gap + picture + gap;
+            if text.lines().count() <= most {
+                return text;
+            }
+            match surplus(&context) {
+                _ if !gap.is_empty() => gap = "",
+                Some(index) if each <= 2 => drop(context.remove(index)),
+                _ if each > 1 => each -= 1,
+                _ => return text,
+            }
         }
-        let parts = parts(&context);
-        let lengths = parts.iter().map(|part| part.lines().count());
-        let fits = |each: &usize| lengths.clone().map(|length| length.min(*each)).sum::<usize>() <= most;
-        let each = (2..=lengths.clone().sum()).rev().find(fits).unwrap_or(2);
-        parts.iter().map(|part| wrap::first_lines(part, each)).collect()
+    }
+}
+
+/// Puts `gap` in front of each part that is not empty.
+fn joined(parts: &[String], gap: &str) -> String {
+    parts.iter().filter(|part| !part.is_empty()).flat_map(|part| [gap, part]).collect()
+}
+
+/// Returns the line of a context that is easiest to do without. The last operations reveal the failure, and the last
+/// fault is the most likely cause.
+fn surplus(context: &[(String, String)]) -> Option<usize> {
+    let (operations, faults): (Vec<usize>, Vec<usize>) =
+        (0..context.len()).partition(|index| context[*index].1.starts_with("op "));
+    match (operations.len().saturating_sub(KEPT), faults.len().saturating_sub(1)) {
+        (0, 0) => None,
+        (spare, spare_faults) => Some(if spare >= spare_faults { operations[0] } else { faults[0] }),
+    }
+}
+
+/// Names the nodes of a finding. If it is about a key's final data, or names no node, the key's replicas count.
+fn nodes(world: &World, finding: &Finding) -> Vec<String> {
+    let mut named: Vec<String> = finding.nodes.iter().map(ToString::to_string).collect();
+    if let Some(key) = finding.key.as_ref().filter(|_| named.is_empty() || seen_at(finding).is_none()) {
+        let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key)));
+        let replicas: Vec<String> = replicas.unwrap_or_default().iter().map(NodeId::to_string).collect();
+        named.extend((!replicas.is_empty()).then(|| format!("replicas {}", replicas.join(" "))));
+    }
+    if named.is_empty() { std::vec!["no particular node".into()] } else { named }
+}
+
+/// Returns the time at which a failure became visible, or `None` if that was at the end. Some checks examine only the
+/// final data, and their findings record when a write was made, not when it was lost.
+pub fn seen_at(finding: &Finding) -> Option<Instant> {
+    finding.at.filter(|_| !["durable", "handover", "persisted"].contains(&finding.check))
+}
+
+/// When a safety or liveness failure became visible.
+struct Moment {
+    /// The place on the run's own time axis. A failure in a healed copy lies no later than the copy's creation.
+    at: Instant,
+    told: String,
+    /// The address that opens the moment in the debugger, quoted for a shell.
+    address: String,
+}
+
+impl Moment {
+    fn of(ended: &Ended) -> Option<Moment> {
+        let (end, events) = (ended.world.now(), ended.world.events());
+        let seen = main_finding(ended).and_then(|(_, finding)| seen_at(finding));
+        let copy = format!("in a copy of the run that was healed at {}", story::exact(end));
+        let exact = |at| format!("at {}", story::exact(at));
+        let (told, address) = match seen {
+            // Without check results, the run has panicked. The debugger cannot step past a panic.
+            _ if ended.heals.underway().is_some() => (copy, format!("'{events}; calm'")),
+            _ if ended.checks.is_empty() => {
+                (format!("{}, in event #{events}", exact(end)), events.saturating_sub(1).to_string())
+            }
+            _ if ended.failed_in_copy() => {
+                let at = seen.unwrap_or(ended.heals.judged);
+                (format!("{} {copy}", exact(at)), format!("'{events}; calm; {}ns'", at.0))
+            }
+            Some(at) => (exact(at), format!("{}ns", at.0)),
+            None => (format!("{}, the end of the run", exact(end)), "end".into()),
+        };
+        let at = seen.map_or(end, |at| at.min(end));
+        matches!(ended.verdict, Verdict::Safety | Verdict::Liveness).then_some(Moment { at, told, address })
     }
 }
 
@@ -100,56 +188,59 @@ fn main_finding(ended: &Ended) -> Option<(&Check, &Finding)> {
 /// Returns the time of a safety or liveness failure. If the finding has no timestamp or comes from a healed copy that
 /// outlasted the run, returns the time at which the run ended.
 pub fn moment(ended: &Ended) -> Option<Instant> {
-    let end = ended.world.now();
-    let at = main_finding(ended).and_then(|(_, finding)| finding.at).map_or(end, |at| at.min(end));
-    matches!(ended.verdict, Verdict::Safety | Verdict::Liveness).then_some(at)
+    Moment::of(ended).map(|moment| moment.at)
 }
 
 /// Returns suggested commands for investigating the failure.
 pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
     let mut commands = Vec::new();
-    if let Some(at) = moment(ended) {
-        // If there are no check results, the run panicked. The debugger cannot step past the event that precedes the
-        // panic.
-        let at = match ended.checks.is_empty() {
-            true => ended.world.events().saturating_sub(1).to_string(),
-            false => format!("{}ns", at.0),
-        };
+    if let Some(Moment { address, .. }) = Moment::of(ended) {
         commands.push((with("kvsim explain"), "shows the cause"));
+        commands.push((format!("{} --at {address}", with("kvsim debug")), "opens a debugger"));
         if Failure::all(ended).first().is_none_or(|(failure, _)| failure.can_be_listed()) {
             commands.push((with("kvsim shrink"), "finds a minimal failing run"));
         }
-        commands.push((format!("{} --at {at}", with("kvsim debug")), "opens a debugger"));
     }
     commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
     commands
 }
 
-/// Renders the short failure report, with a trailing newline.
-pub fn render(ended: &Ended, setting: &Setting) -> String {
-    let next = next(&suggestions(ended, setting), setting.width);
-    let summary = Summary::of(ended).unwrap_or_default();
-    headline(ended) + &summary.text(setting.width, LINES_MAX - 1 - next.lines().count()) + &next
+/// Renders the short failure report, with a trailing newline. `story` and `picture` follow the summary.
+pub fn render(ended: &Ended, setting: &Setting, story: &str, picture: &str) -> String {
+    let (width, mut commands) = (setting.width, suggestions(ended, setting));
+    while commands.len() > 1 && next(&commands, width).trim_start().lines().count() > COMMAND_LINES {
+        commands.pop();
+    }
+    let (head, next) = (headline(ended, width), next(&commands, width));
+    let room = LINES_MAX.saturating_sub(head.lines().count() + next.trim_start().lines().count());
+    head + &Summary::of(ended).unwrap_or_default().fitted(story, picture, width, room) + next.trim_start()
 }
 
 /// Renders the verdict and the full summary, with a trailing newline.
 pub fn page(ended: &Ended, width: usize) -> String {
-    headline(ended) + &Summary::of(ended).unwrap_or_default().text(width, usize::MAX)
+    let summary = Summary::of(ended).unwrap_or_default();
+    headline(ended, width) + &joined(&summary.parts(&summary.context, usize::MAX, width), "\n")
 }
 
-pub fn headline(ended: &Ended) -> String {
-    let verdict = ended.verdict.name().to_uppercase();
-    format!("{verdict}: scenario {}, seed {}\n", ended.world.scenario().name, ended.seed)
+pub fn headline(ended: &Ended, width: usize) -> String {
+    wrap::beside("", &format!("{}: {}", ended.verdict.name().to_uppercase(), title(ended)), width)
 }
 
-/// Formats a list of commands, each with its description if there is room. Commands are never wrapped, so they are easy
-/// to copy and paste.
+/// Names a run: its scenario, and its seed if that matters.
+pub fn title(ended: &Ended) -> String {
+    let scenario = ended.world.scenario();
+    let seed = if scenario.needs_seed() { format!(", seed {}", ended.seed) } else { String::new() };
+    format!("scenario {}{seed}", scenario.name)
+}
+
+/// Formats a list of commands, each with its description if there is room.
 pub fn next(commands: &[Suggestion], width: usize) -> String {
     let longest = commands.iter().map(|(command, _)| command.len()).max().unwrap_or_default();
     let line = |(command, what): &Suggestion| {
         let forms = [format!("  {command:longest$}  # {what}"), format!("  {command}  # {what}")];
-        forms.into_iter().find(|line| line.len() <= width).unwrap_or_else(|| format!("  {command}")) + "\n"
+        let form = forms.into_iter().find(|line| line.len() <= width);
+        form.map_or_else(|| wrap::command(command, width), |line| line + "\n")
     };
     format!("\nnext\n{}", commands.iter().map(line).collect::<String>())
 }
@@ -165,12 +256,12 @@ fn promise(check: &str) -> String {
     promise.unwrap_or_else(|| "The run meets the expectations in the scenario's [expect] table.".into())
 }
 
-/// Lists the operations involved in a finding and the faults that were active during those operations.
+/// Lists the operations involved in a finding and the faults that were active from then until the failure.
 fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let line = |index: usize| (world.history()[index].start, story::numbered(world, index));
     let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();
     let from = operations.iter().map(|(start, _)| *start).min().or(finding.at).unwrap_or_default();
-    let to = finding.at.unwrap_or(world.now());
+    let to = seen_at(finding).unwrap_or(world.now());
     let mut lines = faults(world, from, to);
     lines.extend(operations);
     lines.sort_by_key(|(at, _)| *at);
@@ -202,7 +293,7 @@ fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
 }
 
 /// Returns the indices of the operations that the finding refers to. If there are fewer than two, adds the most recent
-/// operations on the finding's key for context.
+/// operations on the finding's key for context, or on any key if the finding has none.
 fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let history = world.history();
     let named = finding.operations.iter().filter_map(|one| {
@@ -211,13 +302,15 @@ fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let with_first_attempt =
         |index: usize| [index].into_iter().chain(story::first_attempt(world, &history[index]));
     let mut concerned: BTreeSet<usize> = named.flat_map(with_first_attempt).take(SHOWN).collect();
-    if let Some(key) = finding.key.as_ref().filter(|_| concerned.len() < 2) {
+    if concerned.len() < KEPT {
         let until = finding.at.unwrap_or(Instant(u64::MAX));
         let is_other = |index: &usize| {
-            history[*index].key == *key && history[*index].start <= until && !concerned.contains(index)
+            let is_on_key = finding.key.as_ref().is_none_or(|key| history[*index].key == *key);
+            is_on_key && history[*index].start <= until && !concerned.contains(index)
         };
+        let most = if finding.key.is_some() { SHOWN } else { KEPT };
         let others: Vec<usize> =
-            (0..history.len()).rev().filter(is_other).take(SHOWN - concerned.len()).collect();
+            (0..history.len()).rev().filter(is_other).take(most - concerned.len()).collect();
         concerned.extend(others);
     }
     concerned

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::Setting;
 use super::failure::Summary;
+use super::partition::Partition;
 use super::stats::{self, Classes};
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{self, Finding};
@@ -38,6 +39,8 @@ struct Object<'a, S> {
     kinds: BTreeMap<&'static str, OfKind>,
     /// The reasons why operations failed, with their counts, most frequent first.
     failures: Vec<Failure>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<Partition>,
     staleness: Option<Staleness>,
     faults: Vec<Fault>,
     /// The adversary's faults, in the order in which they were generated.
@@ -241,6 +244,7 @@ pub fn render_with(ended: &Ended, setting: &Setting, shrunk: Option<impl Seriali
             .into_iter()
             .map(|(reason, count)| Failure { reason, count })
             .collect(),
+        partition: Partition::of(world),
         staleness: stats::staleness(world).map(|of| Staleness {
             reads: of.reads,
             stale: of.stale,

@@ -92,8 +92,7 @@ fn figures(world: &World, setting: &Setting) -> Vec<Named> {
             stats::latency(world.history().iter().filter(|operation| operation.is_write() == writes));
         latency.map_or("none".into(), |of| format!("{} / {}", Duration(of.p50), Duration(of.p99)))
     };
-    let share =
-        classes.availability().map_or("none".into(), |share| format!("{}.{:02}%", share / 100, share % 100));
+    let share = classes.availability().map_or("none".into(), stats::percent);
     let per_second = u128::from(world.events()) * 1_000_000_000 / u128::from(setting.wall_ns.max(1));
     let figures = [
         ("operations", classes.total().to_string()),

@@ -7,13 +7,13 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::stats::{self, Classes};
-use super::{series, timeline};
+use super::{series, timeline, wrap};
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::run::Ended;
 use crate::sim::world::World;
 
 /// The width of the labels, in columns.
-const LABEL: usize = 14;
+pub const LABEL: usize = 14;
 /// The characters that represent bar heights, from lowest to highest.
 const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
@@ -46,26 +46,63 @@ impl Canvas {
     }
 }
 
-fn row(label: &str, drawing: &str, note: &str) -> String {
-    let line = format!("{label:<LABEL$}{drawing} {note}");
-    format!("{}\n", line.trim_end())
+/// A row of the chart: its label and drawing, and a note.
+pub struct Row {
+    drawn: String,
+    note: String,
 }
 
-/// Draws the chart, ending each row with a newline. `columns` is the length of the time axis.
-pub fn draw(ended: &Ended, columns: usize) -> String {
+impl Row {
+    /// Returns the row as one line. The note is cut to fit.
+    pub fn cut(&self, width: usize) -> String {
+        wrap::cut(format!("{} {}", self.drawn, self.note).trim_end(), width) + "\n"
+    }
+
+    /// Returns the row with its whole note, which moves below the drawing if it does not fit beside it.
+    pub fn whole(&self, width: usize) -> String {
+        match self.note.is_empty() || self.drawn.chars().count() + self.note.chars().count() < width {
+            true => self.cut(width),
+            false => {
+                format!("{}\n{}", self.drawn.trim_end(), wrap::beside(&" ".repeat(LABEL), &self.note, width))
+            }
+        }
+    }
+}
+
+fn row(label: &str, drawing: &str, note: &str) -> Row {
+    Row { drawn: format!("{label:<LABEL$}{drawing}"), note: note.into() }
+}
+
+/// Draws the chart. `columns` is the length of the time axis.
+pub fn draw(ended: &Ended, columns: usize) -> Vec<Row> {
     let world = &ended.world;
     let canvas = Canvas { end: world.now(), columns };
-    let mut picture = row("", &canvas.axis(), "");
+    let mut rows = std::vec![row("", &canvas.axis(), "")];
     for span in timeline::spans(ended).iter().filter(|span| !span.drawn) {
-        picture.push_str(&row(&span.label, &canvas.bar(span.from, span.to), &span.note));
+        rows.push(row(&span.label, &canvas.bar(span.from, span.to), &span.note));
     }
-    picture.push_str(&of_drawn(world, &canvas));
-    picture.push_str(&clients(world, &canvas));
-    picture
+    rows.extend(of_drawn(world, &canvas));
+    rows.extend(clients(world, &canvas));
+    rows
+}
+
+/// Draws the chart in three rows: the axis, all faults together with the failure, and the availability.
+pub fn brief(ended: &Ended, columns: usize) -> [Row; 3] {
+    let canvas = Canvas { end: ended.world.now(), columns };
+    let (mut bar, mut note) = (std::vec!['·'; columns], "");
+    // The failure comes last, so no fault hides it.
+    for span in timeline::spans(ended).iter().filter(|span| span.kind != "calm") {
+        let is_failure = span.kind == "failure";
+        let (from, to) = (canvas.column(span.from), canvas.column(span.to.max(span.from)));
+        bar[from..=to].fill(if is_failure { '✗' } else { '█' });
+        note = if is_failure { "✗ the failure" } else { "" };
+    }
+    let [available, _] = clients(&ended.world, &canvas);
+    [row("", &canvas.axis(), ""), row("faults", &String::from_iter(bar), note), available]
 }
 
 /// Returns one row for each kind of randomly generated fault.
-fn of_drawn(world: &World, canvas: &Canvas) -> String {
+fn of_drawn(world: &World, canvas: &Canvas) -> Vec<Row> {
     let mut kinds: BTreeMap<&str, (Vec<char>, [u64; 3])> = BTreeMap::new();
     let faults = world.faults().iter().zip(world.effects());
     for (fault, effect) in faults.filter(|(fault, _)| fault.drawn && fault.aim.is_none()) {
@@ -89,7 +126,7 @@ fn of_drawn(world: &World, canvas: &Canvas) -> String {
 }
 
 /// Draws two rows: the success rate of outstanding operations, and the number of operations started.
-fn clients(world: &World, canvas: &Canvas) -> String {
+fn clients(world: &World, canvas: &Canvas) -> [Row; 2] {
     let mut columns: Vec<Vec<_>> = (0..canvas.columns).map(|_| Vec::new()).collect();
     for operation in world.history() {
         columns[canvas.column(operation.start)].push(operation);
@@ -114,8 +151,10 @@ fn clients(world: &World, canvas: &Canvas) -> String {
     let busy = drawn(&classes, &|classes| level(classes.total(), most));
     let per_second =
         u128::from(most) * canvas.columns as u128 * 1_000_000_000 / u128::from(canvas.end.0.max(1));
-    row("available", &available, "█ all succeeded, ▇ or lower: some failed")
-        + &row("operations", &busy, &format!("█ {per_second}/s"))
+    [
+        row("available", &available, "█ all succeeded, ▇ or lower: some failed"),
+        row("operations", &busy, &format!("█ {per_second}/s")),
+    ]
 }
 
 #[cfg(test)]

@@ -164,12 +164,33 @@ pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
     failures
 }
 
-/// Returns the start and end times of the first partition that the scenario specifies explicitly.
+/// Returns the start and end times of the first partition that the scenario specifies explicitly. A partition
+/// that is still in force ends with the run.
 pub fn partition(world: &World) -> Option<(Instant, Instant)> {
     let effects = world.faults().iter().zip(world.effects());
     let is_it = |fault: &Fault| !fault.drawn && matches!(fault.action, Action::Partition { .. });
     let mut partitions = effects.filter(|(fault, _)| is_it(fault));
-    partitions.find_map(|(_, effect)| Some((effect.began?, effect.ended?)))
+    partitions.find_map(|(_, effect)| Some((effect.began?, effect.ended.unwrap_or(world.now()))))
+}
+
+/// Returns the share of the clients' time between `from` and `to` that went to successful operations, in hundredths of
+/// a percent. An operation lasts until its client starts the next one. One that keeps a client waiting thus outweighs
+/// all the operations that the client would have started in the meantime.
+pub fn availability_by_time(world: &World, from: Instant, to: Instant) -> Option<u64> {
+    let (mut next, mut served, mut all) = (BTreeMap::new(), 0, 0);
+    for operation in world.history().iter().rev() {
+        let next = next.insert(operation.client, operation.start);
+        let until = next.unwrap_or_else(|| waited_until(world, operation));
+        let time = u128::from(until.0.min(to.0).saturating_sub(operation.start.0.max(from.0)));
+        served += if operation.class() == Class::Ok { time } else { 0 };
+        all += time;
+    }
+    (served * 10_000).checked_div(all).map(|share| share as u64)
+}
+
+/// Formats a share that is given in hundredths of a percent.
+pub fn percent(share: u64) -> String {
+    format!("{}.{:02}%", share / 100, share % 100)
 }
 
 /// Outcome counts for one kind of fault.

@@ -4,8 +4,7 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use comfy_table::{CellAlignment, Table, presets};
-
+use super::partition::Partition;
 use super::stats::{self, Classes, OfKind};
 use super::{Setting, failure, json, options, picture, wrap};
 use crate::base::time::Duration;
@@ -14,7 +13,6 @@ use crate::sim::judge::check::finding::Check;
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
-use crate::sim::world::fault::Action;
 
 /// The maximum length of the time axis, and the space needed for the labels and notes beside it. Both are in columns.
 const AXIS: usize = 60;
@@ -22,11 +20,14 @@ const BESIDE_AXIS: usize = 68;
 
 /// Renders a report that fits on one screen, with a trailing newline.
 pub fn short(ended: &Ended, setting: &Setting) -> String {
-    if ended.verdict != Verdict::Pass {
-        return failure::render(ended, setting);
-    }
     let (world, width) = (&ended.world, setting.width);
-    let mut head = failure::headline(ended) + "\n";
+    let columns = axis(width.saturating_sub(BESIDE_AXIS).clamp(AXIS / 2, AXIS), width);
+    if ended.verdict != Verdict::Pass {
+        let story = Partition::of(world).map(|partition| partition.story).unwrap_or_default();
+        let picture = picture::brief(ended, columns).map(|row| row.cut(width)).concat();
+        return failure::render(ended, setting, &story, &picture);
+    }
+    let mut head = failure::headline(ended, width) + "\n";
     if let Some(story) = partition(world) {
         head.push_str(&(wrap::beside("", &story, width) + "\n"));
     }
@@ -40,8 +41,7 @@ pub fn short(ended: &Ended, setting: &Setting) -> String {
         wrap::first_lines(&checks, 1),
         failure::next(&failure::suggestions(ended, setting), width)
     );
-    let picture = picture::draw(ended, width.saturating_sub(BESIDE_AXIS).clamp(AXIS / 2, AXIS) / 4 * 4);
-    let mut rows: Vec<String> = picture.lines().map(|row| wrap::cut(row, width) + "\n").collect();
+    let mut rows: Vec<String> = picture::draw(ended, columns).iter().map(|row| row.cut(width)).collect();
     // Always keep the axis and the last two rows, which show the operations.
     let room = failure::LINES_MAX.saturating_sub(head.lines().count() + tail.lines().count()).max(4);
     if rows.len() > room {
@@ -51,15 +51,19 @@ pub fn short(ended: &Ended, setting: &Setting) -> String {
     head + &rows.concat() + &tail
 }
 
+/// Returns the length of a time axis that fits into `width`. The axis has four equal parts.
+fn axis(wanted: usize, width: usize) -> usize {
+    wanted.min(width.saturating_sub(picture::LABEL)).max(4) / 4 * 4
+}
+
 /// Describes what happened during the first partition specified in the scenario.
 fn partition(world: &World) -> Option<String> {
-    let (from, to) = stats::partition(world)?;
-    let sides =
-        world.faults().iter().zip(world.effects()).find_map(|(fault, effect)| match &fault.action {
-            Action::Partition { sides, .. } if effect.began == Some(from) => Some(sides),
-            _ => None,
-        })?;
-    Some(format!("From {from} to {to}, the network was partitioned ({sides}). {}", service(world)?))
+    let mut story = Partition::of(world)?.story;
+    if let Some(slowest) = stats::slowest_second(world.history()) {
+        let (percent, from) = (slowest.percent(), slowest.from);
+        story.push_str(&format!(" The slowest second, from {from}, had {percent}% of the usual throughput."));
+    }
+    Some(story)
 }
 
 /// Summarises the outcomes of either reads or writes.
@@ -75,29 +79,30 @@ fn outcomes(world: &World, writes: bool) -> String {
 
 /// Renders the full report, with a trailing newline. If the run failed, the report starts with the failure page.
 pub fn render(ended: &Ended, setting: &Setting) -> String {
-    let world = &ended.world;
+    let (world, width) = (&ended.world, setting.width);
     let mut text = match ended.verdict {
-        Verdict::Pass => format!("scenario {}, seed {}\n", world.scenario().name, ended.seed),
-        _ => failure::page(ended, setting.width),
+        Verdict::Pass => wrap::beside("", &failure::title(ended), width),
+        _ => failure::page(ended, width),
     };
-    if let Some(service) = service(world) {
-        text.push_str(&format!("\n{service}\n"));
+    if let Some(story) = partition(world) {
+        text.push_str(&format!("\n{}", wrap::beside("", &story, width)));
     }
+    let inner = width.saturating_sub(2);
     let mut section = |title: &str, body: &str| {
         text.push_str(&format!("\n{title}\n"));
-        body.lines().for_each(|line| text.push_str(&format!("  {line}\n")));
+        wrap::lines(body, inner).lines().for_each(|line| text.push_str(&format!("  {line}\n")));
     };
     section("OPTIONS", &options::options(world));
-    section("TIMELINE", &picture::draw(ended, AXIS));
-    section("OPERATIONS", &operations(world));
+    let picture = picture::draw(ended, axis(AXIS, inner));
+    section("TIMELINE", &picture.iter().map(|row| row.whole(inner)).collect::<String>());
+    section("OPERATIONS", &operations(world, inner));
     section("FAULTS", &faults(world));
     section("FACTS", &facts(world));
     section("CHECKS", &checks(ended));
     section("HASHES", &hashes(ended));
     section("SPEED", &speed(world, setting));
-    section("REPLAY", &setting.replay);
-    text.push_str(&format!("\n{}\n", verdict(ended)));
-    text
+    let (replay, verdict) = (wrap::command(&setting.replay, width), wrap::beside("", &verdict(ended), width));
+    format!("{text}\nREPLAY\n{replay}\n{verdict}")
 }
 
 /// Returns the verdict and the reasons for it on one line.
@@ -109,28 +114,28 @@ pub fn verdict(ended: &Ended) -> String {
     }
 }
 
-/// Describes how well the cluster served its clients during the partition, if there was one.
-fn service(world: &World) -> Option<String> {
-    let (from, to) = stats::partition(world)?;
-    let during =
-        || world.history().iter().filter(|operation| operation.start >= from && operation.start < to);
-    let reads = available(&Classes::of(during().filter(|operation| !operation.is_write())));
-    let writes = available(&Classes::of(during().filter(|operation| operation.is_write())));
-    let mut text = format!("During the partition, {reads} of reads and {writes} of writes succeeded.");
-    if let Some(slowest) = stats::slowest_second(world.history()) {
-        let (percent, from) = (slowest.percent(), slowest.from);
-        text.push_str(&format!(" The slowest second, from {from}, had {percent}% of the usual throughput."));
+/// Formats rows as a table whose first column holds labels. Columns that do not fit continue in a further table.
+fn table(rows: &[Vec<String>], width: usize) -> String {
+    let size = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
+    let labels: Vec<String> = rows.iter().map(|row| format!(" {:1$}", row[0], size(0))).collect();
+    let (mut text, mut lines) = (String::new(), labels.clone());
+    for column in 1..rows[0].len() {
+        let size = 2 + size(column);
+        if lines != labels && lines[0].chars().count() + size > width {
+            text.push_str(&(lines.join("\n") + "\n"));
+            lines.clone_from(&labels);
+        }
+        lines.iter_mut().zip(rows).for_each(|(line, row)| line.push_str(&format!("{:>size$}", row[column])));
     }
-    Some(text)
+    text + &lines.join("\n")
 }
 
-fn operations(world: &World) -> String {
+fn operations(world: &World, width: usize) -> String {
     let kinds = stats::by_kind(world);
     let parted = kinds.iter().any(|of| of.phases.is_some());
     let mut header = std::vec!["", "ok", "rejected", "unknown", "p50", "p90", "p99", "p99.9", "max"];
     header.extend(parted.then_some(["before", "during", "after"]).into_iter().flatten());
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(header);
+    let mut rows: Vec<Vec<String>> = std::vec![header.into_iter().map(String::from).collect()];
     for OfKind { kind, classes, latency, phases } in kinds {
         let mut cells = std::vec![kind.name().to_string()];
         cells.extend([classes.ok, classes.rejected, classes.unknown].map(|count| count.to_string()));
@@ -141,14 +146,11 @@ fn operations(world: &World) -> String {
             None => cells.extend([const { "-" }; 5].map(String::from)),
         }
         cells.extend(phases.iter().flatten().map(available));
-        table.add_row(cells);
-    }
-    for column in table.column_iter_mut().skip(1) {
-        column.set_cell_alignment(CellAlignment::Right);
+        rows.push(cells);
     }
     let shares = "; share of successful operations before, during and after the partition";
     let note = format!("latency of successful operations{}", if parted { shares } else { "" });
-    let mut text = format!("{}\n({note})\n", table.trim_fmt());
+    let mut text = format!("{}\n({note})\n", table(&rows, width));
     text.push_str(&staleness(world));
     for (why, count) in stats::failures(world.history()) {
         text.push_str(&format!("{count:>8}  {why}\n"));
@@ -173,7 +175,7 @@ fn staleness(world: &World) -> String {
 
 /// Returns the percentage of operations that succeeded.
 pub(super) fn available(classes: &Classes) -> String {
-    classes.availability().map_or_else(|| "-".into(), |share| format!("{}.{:02}%", share / 100, share % 100))
+    classes.availability().map_or_else(|| "-".into(), stats::percent)
 }
 
 fn faults(world: &World) -> String {

@@ -110,6 +110,7 @@ pub(super) struct Run {
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,
+    pub entropy: Option<As<Hash64>>,
     pub timing: Option<Vec<super::timing::ListedChoice>>,
 }
 

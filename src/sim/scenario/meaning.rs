@@ -10,7 +10,7 @@ use super::file::{self, File};
 use super::limits;
 use super::place::Spanned;
 use super::text::As;
-use super::{CLUSTER, Recorded, Regression, Scenario};
+use super::{CLUSTER, Entropy, Recorded, Regression, Scenario};
 use crate::base::id::{Address, ClusterId, NodeId, Zone};
 use crate::base::limits::N_MAX;
 use crate::base::name::Name;
@@ -66,6 +66,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         random_ids: file.cluster.random_ids,
         disk: disk(&file.disk)?,
         timing: super::timing::check(file.run.timing.as_deref(), &Stage { nodes: &nodes, duration })?,
+        entropy: Entropy(file.run.entropy.map(|entropy| entropy.0.0)),
         step: file.cluster.step.as_ref().map(step).transpose()?,
         clocks: clocks(&file.clocks)?,
         clients: super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,

@@ -9,7 +9,7 @@ use super::failure::Failure;
 use super::plan::{Plan, Redraw};
 use crate::base::checksum::{checksum, mix, state_hash};
 use crate::base::time::Instant;
-use crate::sim::drive::run::{self, Ended};
+use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::operation::Class;
@@ -21,6 +21,9 @@ pub const EVENTS_OF_START: u64 = 300;
 const SEEDS_MAX: u64 = 24;
 /// The percentages of frames, syncs, requests and responses that a rough timing may disturb.
 const ROUGHNESS: [u64; 3] = [4, 10, 25];
+
+/// A function that runs a scenario with a seed. Tests supply one that panics, because a correct core never does.
+pub type Runner = fn(Arc<Scenario>, u64) -> Ended;
 
 /// The details of a run that reproduces the failure.
 #[derive(Clone, Debug)]
@@ -86,12 +89,17 @@ fn timings(plan: &Plan) -> impl Iterator<Item = (u64, Timing)> {
 
 /// Runs a plan with one timing after another. Starts no further runs once `budget` events have been processed. `missed`
 /// contains the event counts of earlier misses; those runs are not repeated.
-pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
+pub fn attempt(
+    runner: Runner,
+    plan: Plan,
+    budget: u64,
+    failure: &Failure,
+    missed: &BTreeMap<u64, u64>,
+) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.
     let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
-    let run =
-        |seed, timing| run::run(Arc::new(Scenario { timing, ..scenario.clone() }), seed, false, &mut |_| {});
+    let run = |seed, timing| runner(Arc::new(Scenario { timing, ..scenario.clone() }), seed);
     let (mut spent, mut identities) = (0, Vec::new());
     for (seed, timing) in timings(&plan) {
         if spent > budget {

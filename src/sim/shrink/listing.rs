@@ -12,7 +12,7 @@ use toml::{Table, Value};
 
 use super::failure::Failure;
 use super::faults;
-use super::plan::{Plan, Redraw, list, set_span};
+use super::plan::{Plan, Redraw, entropy, list, set_span};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
@@ -60,17 +60,29 @@ pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
     if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
-        return plan(text, ended.seed, &ended.world, failure);
+        return plan(text, &ended.world, failure);
     }
     // In a history, a value's expiry time is a range whose width depends on the assumed clock error. With an assumed
     // error of zero, each range collapses to the exact expiry time.
     let mut scenario = Scenario::clone(&recording(scenario));
     scenario.clients.iter_mut().for_each(|plan| plan.clock_error = Some(Duration::ZERO));
     let again = run::run(Arc::new(scenario), ended.seed, false, &mut |_| {});
-    plan(text, ended.seed, &again.world, failure)
+    plan(text, &again.world, failure)
 }
 
-fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
+/// Returns the scenario `text` as a file that repeats the run of `world` under any seed. Unlike a plan, it lists
+/// nothing, so it is certain to give the same run.
+pub fn unlisted(text: &str, world: &World) -> String {
+    let mut table: Table = text.parse().expect("the file has already been parsed");
+    table.remove("regression");
+    table.insert("name".into(), world.scenario().name.0.clone().into());
+    if let Some(run) = table.get_mut("run").and_then(Value::as_table_mut) {
+        run.insert("entropy".into(), entropy(world.seed()));
+    }
+    table.to_string()
+}
+
+fn plan(text: &str, world: &World, failure: &Failure) -> Plan {
     let mut table: Table = text.parse().expect("the file has already been parsed");
     let clients = match table.remove("clients") {
         Some(Value::Array(groups)) => groups,
@@ -79,7 +91,9 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     for drawn in ["regression", "rates", "swarm", "adversary", "fault"] {
         table.remove(drawn);
     }
-    table.get_mut("run").and_then(Value::as_table_mut).and_then(|run| run.remove("timing"));
+    if let Some(run) = table.get_mut("run").and_then(Value::as_table_mut) {
+        run.retain(|key, _| key != "timing" && key != "entropy");
+    }
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
         // The following settings are redundant, because the world's list of faults already covers their effects.
         for fault in ["corruption", "reordering", "bytes_per_second"] {
@@ -104,7 +118,8 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
         groups.push(group);
     }
     table.insert("clients".into(), groups.into());
-    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed, redraw: Redraw::Usual };
+    let timing = Some(world.timing().made().into());
+    let mut plan = Plan { table, timing, seed: world.seed(), redraw: Redraw::Usual };
     // In a short enough run, one failed operation would violate a percentage limit, so the plan uses a count instead.
     if let Some(limit) = scenario.expect.availability {
         plan.table.get_mut("expect").and_then(Value::as_table_mut).and_then(|it| it.remove("availability"));
@@ -219,7 +234,7 @@ mod tests {
         let course = |ended: &Ended| {
             Vec::from_iter(ended.world.history().iter().map(|one| (one.node, one.result.clone())))
         };
-        assert_eq!(course(&ended), course(&run::run(read(&plan), 1, false, &mut |_| {})));
+        assert_eq!(course(&ended), course(&run::run(read(&plan), 2, false, &mut |_| {})));
     }
 
     /// The run includes faults and every kind of operation and context.

@@ -21,8 +21,9 @@ const ORDER: [&str; 23] = [
 ];
 
 /// The tables whose settings can be removed. The cluster settings and the clients' request settings are kept, because
-/// they determine what the cluster promises.
-const REMOVABLE: [&str; 6] = ["limits", "storage", "network", "disk", "clocks", "expect"];
+/// they determine what the cluster promises. So are those in `[run]`, which determine how a run is judged: with another
+/// `settle`, even a correct store may fail.
+pub const REMOVABLE: [&str; 6] = ["limits", "storage", "network", "disk", "clocks", "expect"];
 
 /// A removable part of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +44,8 @@ pub struct Plan {
     /// The timing choices that deviate from the default (calm) timing, or `None` if all choices are drawn from the
     /// seed.
     pub timing: Option<Arc<[Choice]>>,
-    /// The seed for everything that the plan does not list, such as the nodes' random numbers.
+    /// The seed for everything that the plan does not list, such as the nodes' random numbers. The file stores it as
+    /// `run.entropy`.
     pub seed: u64,
     pub redraw: Redraw,
 }
@@ -65,6 +67,7 @@ impl Plan {
         let mut parts = Vec::new();
         for name in REMOVABLE {
             let settings = self.table.get(name).and_then(Value::as_table);
+            // Without `idle`, a plan could be vacuous instead of passing once its bug is fixed.
             let keys = settings.into_iter().flat_map(Table::keys).filter(|key| *key != "idle");
             parts.extend(keys.map(|key| Part::Setting(name.into(), key.clone())));
         }
@@ -172,6 +175,7 @@ impl Plan {
     /// Serialises the plan as a scenario file, with one line per operation, fault and choice.
     pub fn text(&self) -> String {
         let mut plan = self.clone();
+        plan.set("run", "entropy", entropy(self.seed));
         if let Some(choices) = &self.timing {
             let mut choices = choices.to_vec();
             choices.sort_by_key(|choice| choice.at);
@@ -180,6 +184,7 @@ impl Plan {
         plan.text_without_timing()
     }
 
+    /// Serialises the plan without its timing and its seed.
     pub fn text_without_timing(&self) -> String {
         let mut text = String::new();
         for (name, value) in sorted(&self.table) {
@@ -200,6 +205,11 @@ impl Plan {
         }
         text
     }
+}
+
+/// Converts a seed into a value for `run.entropy`. A TOML integer could not hold every seed.
+pub fn entropy(seed: u64) -> Value {
+    format!("{seed:016x}").into()
 }
 
 fn kept<T: Clone>(all: &[T], is_kept: impl Fn(usize) -> bool) -> Vec<T> {

@@ -16,7 +16,7 @@ use std::vec::Vec;
 
 use toml::Table;
 
-use super::attempt::{Miss, Seen, Tried, attempt};
+use super::attempt::{Miss, Runner, Seen, Tried, attempt};
 use super::failure::Failure;
 use super::focus::Focus;
 use super::plan::{Part, Plan, Redraw};
@@ -71,6 +71,7 @@ pub struct Shrinker<'a> {
     sampled: u64,
     /// The other failures encountered during the search, with their counts.
     pub met: BTreeMap<Failure, u64>,
+    runner: Runner,
     search: &'a Search<'a>,
     tell: &'a dyn Fn(&Plan, u64),
 }
@@ -80,12 +81,13 @@ impl<'a> Shrinker<'a> {
     /// runs so far.
     pub fn new(
         (failure, seen): (Failure, Seen),
+        runner: Runner,
         search: &'a Search<'a>,
         tell: &'a dyn Fn(&Plan, u64),
     ) -> Shrinker<'a> {
         let (missed, met) = Default::default();
         let best = Plan { table: Table::new(), timing: None, seed: 0, redraw: Redraw::Usual };
-        Shrinker { failure, best, seen, missed, runs: 0, events: 0, sampled: 0, met, search, tell }
+        Shrinker { failure, best, seen, missed, runs: 0, events: 0, sampled: 0, met, runner, search, tell }
     }
 
     /// Finds the initial plan: part of the listed run if possible, otherwise the whole run. Returns false if even the
@@ -126,8 +128,6 @@ impl<'a> Shrinker<'a> {
             if !self.failure.is_over_limit() {
                 self.remove(Plan::setting_parts)?;
             }
-            let unseeded = Plan { seed: 0, ..self.best.clone() };
-            self.adopt(1, 0, &|_| Some(unseeded.clone()))?;
             if self.best == before {
                 return Ok(());
             }
@@ -163,13 +163,14 @@ impl<'a> Shrinker<'a> {
         budget: u64,
         candidate: &(dyn Fn(usize) -> Option<Plan> + Sync),
     ) -> Progress<Option<usize>> {
-        let Shrinker { failure, best, missed, .. } = &*self;
+        let Shrinker { failure, best, missed, runner, .. } = &*self;
         let results = (self.search)(count, &|number| match candidate(number) {
-            Some(plan) if plan.table != best.table => attempt(plan, budget, failure, missed),
+            Some(plan) if plan.table != best.table => attempt(*runner, plan, budget, failure, missed),
             // This plan differs from the best one only in listing fewer timing choices. Redrawing the timing would undo
             // that reduction.
-            Some(plan) if plan.choices().len() < best.choices().len() => attempt(plan, 0, failure, missed),
-            Some(plan) if plan.seed != best.seed => attempt(plan, 0, failure, missed),
+            Some(plan) if plan.choices().len() < best.choices().len() => {
+                attempt(*runner, plan, 0, failure, missed)
+            }
             _ => Tried::default(),
         });
         let mut adopted = None;
