@@ -215,7 +215,10 @@ fn certificate(failure: &Failure, begun: Result<bool, TimeUp>, minimal: bool) ->
         Ok(true) if !minimal => {
             "Not 1-minimal: this is the best so far, the smallest run found within the time limit.".into()
         }
-        Ok(true) if failure.is_over_limit() => format!("{PARTS}. The settings were not minimised."),
+        Ok(true) if failure.is_over_limit() => format!(
+            "{PARTS}. The settings were not minimised. The limit in [expect] was chosen for the whole run, so even a \
+             correct store may exceed it in this plan."
+        ),
         Ok(true) => format!(
             "{PARTS}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
              not minimised.",

@@ -12,6 +12,25 @@ use crate::sim::world::World;
 use crate::sim::world::fault::spans;
 use crate::sim::world::operation::End;
 
+/// The limits that a plan's `[expect]` table may contain, each with the check that enforces it.
+pub const LIMITS: [(&str, &str); 15] = [
+    ("failures", "availability"),
+    ("served", "served"),
+    ("throughput", "throughput"),
+    ("latency", "latency"),
+    ("staleness", "staleness"),
+    ("never", "never"),
+    ("at_most", "never"),
+    ("by", "deadline"),
+    ("overhead", "overhead"),
+    ("slowdown", "slowdown"),
+    ("growth", "growth"),
+    ("clock_entries", "clocks"),
+    ("gossip_bytes", "cost"),
+    ("state_bytes", "cost"),
+    ("same_placement", "cost"),
+];
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failure {
     pub verdict: Verdict,
@@ -28,17 +47,14 @@ impl Failure {
     /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
-        let of_clients = ["availability", "served", "throughput", "latency", "staleness", "slowdown"];
-        of_clients
-            .iter()
-            .chain(&["never", "deadline", "overhead", "growth", "clocks", "cost"])
-            .any(|name| *name == self.check)
+        LIMITS.iter().any(|(_, check)| *check == self.check)
     }
 
     /// Returns whether the failure keeps its meaning in a plan. Clients that wait for a stalled cluster send fewer
-    /// requests, and a plan would list that gap as part of the workload. An expected value depends on every write.
+    /// requests, and a plan would list that gap as part of the workload. An expected value depends on every write,
+    /// and an expected fact misses its deadline as soon as its cause is removed.
     pub fn can_be_listed(&self) -> bool {
-        self.check != "throughput" && self.check != "last-read"
+        !["throughput", "last-read", "deadline"].contains(&self.check.as_str())
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a

@@ -10,7 +10,7 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
-use super::failure::Failure;
+use super::failure::{Failure, LIMITS};
 use super::faults;
 use super::plan::{Plan, Redraw, entropy, list, set_span};
 use crate::base::bytes::Bytes;
@@ -28,24 +28,6 @@ use crate::sim::world::timing::Timing;
 
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
-/// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 15] = [
-    "failures",
-    "served",
-    "throughput",
-    "latency",
-    "staleness",
-    "never",
-    "at_most",
-    "by",
-    "overhead",
-    "slowdown",
-    "growth",
-    "clock_entries",
-    "gossip_bytes",
-    "state_bytes",
-    "same_placement",
-];
 /// The expectations that only keep a run from being vacuous.
 const DEMONSTRATIONS: [&str; 5] = ["facts", "breaks", "at_least", "layouts", "during_change"];
 
@@ -136,9 +118,7 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
     expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
-    if !failure.is_over_limit() {
-        expect.retain(|key, _| !LIMITS.contains(&key));
-    }
+    expect.retain(|key, _| LIMITS.iter().all(|&(limit, check)| limit != key || check == failure.check));
     if failure.check != "cleanup" {
         expect.remove("cleanup");
     }
@@ -235,6 +215,20 @@ mod tests {
             Vec::from_iter(ended.world.history().iter().map(|one| (one.node, one.result.clone())))
         };
         assert_eq!(course(&ended), course(&run::run(read(&plan), 2, false, &mut |_| {})));
+    }
+
+    #[test]
+    fn a_plan_keeps_only_the_limits_of_the_failed_check() {
+        let text = "[cluster]\nnodes = 1\n[run]\nduration = '1s'\n[clients]\ncount = 1\nkeys = 1\n\
+            [expect]\nfailures = 3\nnever = ['member_down']\nserved = { from = '500ms' }";
+        let scenario = Scenario::read(text, "limits").expect("a scenario");
+        let ended = run::run(Arc::new(scenario.clone()), 1, false, &mut |_| {});
+        for (check, kept) in [("availability", "failures idle"), ("never", "idle never"), ("durable", "idle")]
+        {
+            let plan = of(&scenario, text, &ended, &Failure { check: check.into(), ..failure() });
+            let expect = plan.table["expect"].as_table().expect("a table");
+            assert_eq!(Vec::from_iter(expect.keys().cloned()).join(" "), kept);
+        }
     }
 
     /// The run includes faults and every kind of operation and context.
