@@ -332,6 +332,8 @@ fn the_debugger_can_restore_a_copy_that_is_yet_to_be_taken() {
 fn an_explanation_admits_that_its_time_has_run_out() {
     let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json", "--time", "1us"]));
     assert!(explained["needed"]["tried"] == 0 && explained["needed"]["skipped"] != 0, "{explained}");
+    let told = out(&kvsim(["explain", FAILURE, "--seed", "1", "--time", "1us"]));
+    assert!(told.contains("found no passing run within the time limit"), "{told}");
 }
 
 #[test]

@@ -242,7 +242,10 @@ impl<'a> Explanation<'a> {
     /// Describes the change that makes the run pass and the first operation whose result differs.
     fn way_out(&self) -> String {
         let Some(Nearest { event, change, ended, hides, .. }) = &self.nearest else {
-            return "None of the attempted changes makes the run pass.".into();
+            return match self.needed.skipped {
+                0 => "None of the attempted changes makes the run pass.".into(),
+                _ => "The search found no passing run within the time limit. Allow more with --time.".into(),
+            };
         };
         let row = self.rows.iter().find(|row| row.event == *event && row.kind != Kind::Lost);
         let what = row.map_or("", |row| &row.what);
@@ -272,7 +275,7 @@ impl<'a> Explanation<'a> {
         let run = &self.setting.replay;
         let debug = run.replacen("kvsim run", "kvsim debug", 1);
         let last = self.last_address();
-        let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the run at its last event")];
+        let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the run at the failure")];
         let passing = self.nearest.as_ref().map(|nearest| format!("{debug} --at '{}'", address(nearest)));
         commands.extend(passing.map(|command| (command, "opens the passing run")));
         commands.push((format!("{run} --events events.txt"), "lists all events"));
@@ -345,7 +348,9 @@ fn witnesses(ended: &Ended, finding: Option<&Finding>) -> BTreeSet<(u32, usize)>
 fn in_flight(mut later: Vec<Row>, last: u64, causes: &Causes) -> Vec<Row> {
     let was_sent = |row: &Row| causes.of(row.event).is_some_and(|sent| sent <= last);
     later.retain(|row| row.kind == Kind::Frame && row.concerns_key && row.carries_data && was_sent(row));
-    later.into_iter().take(FRAMES_MAX).map(|row| Row { is_too_late: true, ..row }).collect()
+    // The effects of such a frame depend on events after the failure, which the diagram does not show.
+    let without_effects = |row| Row { is_too_late: true, changes: Vec::new(), facts: Vec::new(), ..row };
+    later.into_iter().take(FRAMES_MAX).map(without_effects).collect()
 }
 
 /// Returns the nodes named by the failed checks, ignoring findings that only report a node's beliefs.
