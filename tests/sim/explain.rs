@@ -295,6 +295,18 @@ fn debug_after_a_put(name: &str, operation: &str, rest: &str, commands: &str) ->
 }
 
 #[test]
+fn a_proposal_for_a_strong_key_names_its_round() {
+    let folder = Folder::new("round");
+    let path = folder.0.join("run.toml");
+    let text = "cluster.nodes = 3\nrun.duration = '2s'\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'put', key = 'strong:a', value = 'A', node = 'n1' }]";
+    fs::write(&path, text).expect("a file");
+    let commands = format!("until fact register_promised{}", "; next".repeat(20));
+    let told = debug(path.to_str().expect("valid UTF-8"), "1", &commands);
+    assert!(told.contains("asks to accept A for round 1 by n"), "{told}");
+}
+
+#[test]
 fn a_delayed_value_is_traced_to_its_own_write() {
     let delay =
         "[[fault]]\ndelay = { at = '900ms', for = '1s', to = ['n3'], by = { min = '300ms', max = '300ms' } }";

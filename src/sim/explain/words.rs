@@ -7,6 +7,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::time::WallTime;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::view::View;
@@ -23,6 +24,10 @@ use crate::sim::world::World;
 use crate::sim::world::clock::virtual_time;
 use crate::sim::world::event::Event;
 use crate::sim::world::operation::{End, shown};
+
+fn for_round(ballot: RegisterBallot) -> String {
+    format!(" for round {} by {}", ballot.round, ballot.node)
+}
 
 /// Returns a description of a node's data for a key, such as `1 and 2`.
 pub fn data(siblings: &Siblings) -> String {
@@ -288,10 +293,10 @@ pub fn message(message: &Message) -> String {
         },
         Message::Register { ask, .. } => match &**ask {
             RegisterAsk::Look => "asks for the data".into(),
-            RegisterAsk::Promise(ballot) => {
-                format!("asks for a promise for round {} by {}", ballot.round, ballot.node)
+            RegisterAsk::Promise(ballot) => format!("asks for a promise{}", for_round(*ballot)),
+            RegisterAsk::Accept(state) => {
+                format!("asks to accept {}{}", data(state), state.ballot().map(for_round).unwrap_or_default())
             }
-            RegisterAsk::Accept(state) => format!("asks to accept {}", data(state)),
         },
         Message::Registered { answer, .. } => match &**answer {
             RegisterAnswer::Holds { state, is_vote } if *is_vote || state.is_empty() => {
