@@ -84,6 +84,13 @@ pub fn json(output: &Output) -> Value {
 pub const SMALL: &str = "tests/sim/small.toml";
 pub const LIGHT: &str = "tests/sim/light.toml";
 
+/// A replica misses a write, and the healed copy of the world ends before that replica is repaired.
+pub const UNHEALED: &str = r#"
+    cluster = { nodes = 3, exchange_every = "60m" }
+    clients.operations = [{ at = "1900ms", client = 0, op = "put", key = "k0", node = "n1" }]
+    fault = [{ crash = { at = "1800ms", node = "n3", on = "now" } }]
+    run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
+"#;
 /// A scenario that fails because it expects linearizability, which quorums do not provide. The store is not at fault.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
                           [network]\nloss = \"0.1%\"\n\n\
@@ -194,13 +201,7 @@ fn a_failure_is_reported_with_its_partition_and_timeline_at_any_width() {
 fn a_failure_in_a_healed_copy_is_reported_with_an_address_in_that_copy() {
     let folder = Folder::new("healed");
     let path = folder.0.join("healed.toml");
-    let text = r#"
-        cluster = { nodes = 3, exchange_every = "60m" }
-        clients.operations = [{ at = "1900ms", client = 0, op = "put", key = "k0", node = "n1" }]
-        fault = [{ crash = { at = "1800ms", node = "n3", on = "now" } }]
-        run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
-    "#;
-    fs::write(&path, text).expect("a file");
+    fs::write(&path, UNHEALED).expect("a file");
     let page = out(&run(&path, &[]));
     let words = page.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("s in a copy of the run that was healed at "), "{page}");

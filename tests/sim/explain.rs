@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::command::{BROKEN, Folder, LIGHT, code, command, json, kvsim, out};
+use crate::command::{BROKEN, Folder, LIGHT, UNHEALED, code, command, json, kvsim, out};
 
 const FAILURE: &str = "tests/sim/small-failure.toml";
 const PASSES: &str = "\nwith the changes\nPASS: ";
@@ -61,18 +61,11 @@ fn omitting_a_required_event_makes_the_run_pass() {
     assert_eq!(needed, explained["needed"]["marks"].as_object().expect("a map").len());
 }
 
-/// A replica misses a write, and the healed copy of the world ends before that replica is repaired.
 #[test]
 fn an_explanation_follows_a_failure_into_the_healed_copy() {
     let folder = Folder::new("explain-healed");
     let path = folder.0.join("healed.toml");
-    let text = r#"
-        cluster = { nodes = 3, exchange_every = "60m" }
-        clients.operations = [{ at = "1900ms", client = 0, op = "put", key = "k0", node = "n1" }]
-        fault = [{ crash = { at = "1800ms", node = "n3", on = "now" } }]
-        run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
-    "#;
-    fs::write(&path, text).expect("a file");
+    fs::write(&path, UNHEALED).expect("a file");
     let path = path.to_str().expect("valid UTF-8");
     let output = kvsim(["explain", path, "--seed", "1"]);
     let told = out(&output).split_whitespace().collect::<Vec<_>>().join(" ");
