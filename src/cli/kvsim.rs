@@ -2,6 +2,7 @@
 
 mod check;
 mod ci;
+mod costs;
 mod coverage;
 mod debug;
 mod explain;

@@ -13,7 +13,7 @@ use crate::base::id::NodeId;
 /// [`MANY`].
 pub const TARGETS_MAX: usize = 32;
 /// A wildcard that matches any node.
-const MANY: NodeId = NodeId(u64::MAX);
+pub const MANY: NodeId = NodeId(u64::MAX);
 
 /// A map from each target to the members that keep hints for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

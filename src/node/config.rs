@@ -15,6 +15,9 @@ use crate::node::limits::{self, Limits};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage;
 
+/// The default of [`Config::hint_age_max`].
+pub const HINT_AGE_MAX: Duration = Duration::from_secs(3 * 3600);
+
 /// The minimum interval between runs of a periodic task.
 const EVERY_MIN: Duration = Duration::from_millis(1);
 
@@ -100,7 +103,7 @@ impl Config {
             n: 3,
             strong: StrongPrefixes::default(),
             consistency: Consistency::default(),
-            hint_age_max: Duration::from_secs(3 * 3600),
+            hint_age_max: HINT_AGE_MAX,
             clock_skew_max: Duration::from_secs(1),
             value_max: VALUE_DEFAULT_MAX as u32,
             gossip_every: Duration::from_secs(1),

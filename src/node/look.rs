@@ -122,6 +122,16 @@ impl<'a> Look<'a> {
         self.at.replica.store.floor.series()
     }
 
+    /// Returns the floor that applies to a key, which is zero if this node may lack old writes in the key's slot.
+    pub fn floor_of(self, key: &[u8]) -> u32 {
+        self.at.replica.store.floor_of(key)
+    }
+
+    /// Returns the series to which this node assigns its writes.
+    pub fn series(self) -> u32 {
+        self.shared.identity.series
+    }
+
     /// Returns the number of damaged tables.
     pub fn damaged_tables(self) -> u64 {
         self.at.replica.store.engine.damaged_tables()

@@ -7,12 +7,13 @@
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
 //! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
+//! - The [`protocol`] check compares what each node tells its peers with what is on its disk.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
 //!   A layout that declares a member lost also gives up the writes that only this member holds ([`abandoned`]).
 //! - The record of [`changes`] shows whether the data is in place when a layout change ends, and what it cost to move.
-//!   The [`footprint`] shows whether the nodes need ever more space.
+//!   The [`footprint`] shows whether the nodes need ever more space, and their [`spending`] what they send.
 //! - The judge counts the votes behind all [`decisions`], and checks that late [`forwards`] have no effect.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
@@ -40,7 +41,9 @@ pub mod majority;
 pub mod membership;
 pub mod probe;
 pub mod promise;
+pub mod protocol;
 pub mod remains;
+pub mod spending;
 pub mod stable;
 pub mod steady;
 pub mod vote_ledger;
@@ -53,7 +56,12 @@ use std::vec::Vec;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
+use crate::node::cluster::decision::{Decision, DecisionStep};
+use crate::node::message::{Message, NO_REPLY};
+use crate::node::request::Outcome;
+use crate::quorum::ballot::Answer;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::sim::judge::abandoned::Abandoned;
 use crate::sim::judge::adoptions::{Adoptions, Coordinator};
@@ -65,13 +73,15 @@ use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::cost::ChangeCost;
 use crate::sim::judge::decisions::Decisions;
 use crate::sim::judge::footprint::Footprint;
-use crate::sim::judge::forwards::{Forwarded, Forwards};
+use crate::sim::judge::forwards::Forwards;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::majority::Majority;
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
+use crate::sim::judge::protocol::Protocol;
+use crate::sim::judge::spending::Spending;
 use crate::sim::judge::stable::StableStorage;
 use crate::sim::judge::vote_ledger::VoteLedger;
 use crate::sim::scenario::Scenario;
@@ -81,8 +91,8 @@ use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
-use crate::sim::world::host::{Host, host_of};
-use crate::sim::world::observation::{ForwardStage, Observation};
+use crate::sim::world::host::host_of;
+use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::{End, Operation};
 use crate::storage::Position;
 
@@ -95,6 +105,7 @@ pub struct Judge {
     /// The contents of stable storage, kept up to date until audits are disabled.
     stable: StableStorage,
     hint_ledger: HintLedger,
+    protocol: Protocol,
     vote_ledger: VoteLedger,
     chains: Chains,
     decisions: Decisions,
@@ -103,6 +114,7 @@ pub struct Judge {
     abandoned: Abandoned,
     changes: Changes,
     footprint: Footprint,
+    spending: Spending,
     /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     /// The end of each node's log after its latest step.
@@ -122,6 +134,7 @@ impl Judge {
             audit: Audit::new(seed),
             stable: StableStorage::new(hosts),
             hint_ledger: HintLedger::new(hosts),
+            protocol: Protocol::new(hosts),
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
             decisions: Decisions::default(),
@@ -130,6 +143,7 @@ impl Judge {
             abandoned: Abandoned::default(),
             changes: Changes::default(),
             footprint: Footprint::default(),
+            spending: Spending::default(),
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
@@ -224,9 +238,9 @@ impl Judge {
 
     /// Records the observations from the last event in `world`.
     pub fn observe(&mut self, world: &World) {
-        let (now, hosts) = (world.now(), world.hosts());
+        let now = world.now();
         if let Some(host) = self.syncing.take() {
-            self.follow(host, hosts, now);
+            self.follow(world, host);
         }
         if world.scenario().expect.growth.is_some() {
             self.footprint.follow(world);
@@ -245,32 +259,11 @@ impl Judge {
                 Observation::Acknowledged { operation, dot, durable, hints } => {
                     self.acknowledged(world, *operation, *dot, (*durable, *hints));
                 }
-                Observation::RegisterAsked { proposer, op, key, ask } => {
-                    self.vote_ledger.asked(*proposer, *op, key, ask);
-                    if let RegisterAsk::Accept(state) = ask {
-                        self.chains.proposed(key, state, now);
-                    }
+                &Observation::Sent { from, to, ref message, bytes } => {
+                    self.sent(world, (from, to), message, bytes)
                 }
-                Observation::RegisterAnswered { replica, proposer, op, answer } => {
-                    self.voted(world, *replica, (*proposer, *op), answer);
-                }
-                &Observation::Reported { host, to, op, dot } => {
-                    let coordinator = self.coordinator(world, host, Some(dot));
-                    self.adoptions.note_report((to, op, dot), coordinator);
-                    self.violations.extend(self.forwards.check((op, to, host), now));
-                }
-                &Observation::Forwarding { op, from, to, stage } => {
-                    self.forwarding(world, (op, from, to), stage);
-                }
+                &Observation::ForwardArrived { op, from, to } => self.forwards.arrived((op, from, to), now),
                 Observation::Adopted { host } => self.adopted(world, *host),
-                &Observation::VotedOnLayout { host, next, ballot, has_accepted } => {
-                    if has_accepted {
-                        self.decisions.note_vote(host, next, ballot);
-                    }
-                    self.violations.extend(adoptions::check_vote(world, host, next, ballot));
-                }
-                &Observation::Copied { to, bytes } => self.changes.note_sent(world, to, bytes),
-                Observation::Gossiped { bytes } => self.cost.gossiped(world, *bytes),
                 Observation::Lost { .. }
                 | Observation::Reached { .. }
                 | Observation::OrderDue { .. }
@@ -284,11 +277,11 @@ impl Judge {
                 Observation::SeriesUsed => self.ghost.note_series_used(),
                 Observation::Yielded if self.ghost.are_dots_comparable() => {}
                 Observation::Yielded => self.audit.forget_promises(),
-                Observation::BlindAck => self.ghost.note_blind_ack(now),
                 Observation::Unexplained { host, kind, what } => {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
+            self.protocol.observe(observation, world, &self.ghost, &self.stable);
         }
     }
 
@@ -300,15 +293,60 @@ impl Judge {
         self.ghost.replaced += 1;
     }
 
-    fn forwarding(&mut self, world: &World, write: Forwarded, stage: ForwardStage) {
-        let Some(clock_error) = world.scenario().clients.first().and_then(|plan| plan.clock_error) else {
-            return;
-        };
-        match stage {
-            ForwardStage::Sent { timeout } => self.forwards.sent(write, world.now(), timeout, clock_error),
-            ForwardStage::Arrived => self.forwards.arrived(write, world.now()),
-            ForwardStage::Questioned => self.forwards.questioned(write, world.now()),
+    fn sent(&mut self, world: &World, (from, to): (usize, usize), message: &Message, bytes: usize) {
+        let now = world.now();
+        self.spending.note(message, bytes);
+        match message {
+            Message::Gossip(_) | Message::Attested(..) | Message::Notices(_) => {
+                self.cost.gossiped(world, bytes)
+            }
+            Message::Register { op, key, ask } => {
+                self.vote_ledger.asked(from, *op, key, ask);
+                if let RegisterAsk::Accept(state) = &**ask {
+                    self.chains.proposed(key, state, now);
+                }
+            }
+            Message::Registered { op, answer } => self.voted(world, from, (to, *op), answer),
+            Message::Decision(decision) => self.voted_on_layout(world, from, decision),
+            Message::ForwardUntil(forwarding, _) => {
+                let clock_error = world.scenario().clients.first().and_then(|plan| plan.clock_error);
+                if let Some((timeout, clock_error)) = forwarding.request.options.timeout.zip(clock_error) {
+                    self.forwards.sent((forwarding.op, from, to), now, timeout, clock_error);
+                }
+            }
+            Message::DeadlineWanted { op, .. } => self.forwards.questioned((*op, to, from), now),
+            Message::Forwarded { op, outcome: Some(outcome) } => {
+                if let Outcome::Written { dot, .. } | Outcome::Swapped { dot, .. } = **outcome {
+                    let coordinator = self.coordinator(world, from, Some(dot));
+                    self.adoptions.note_report((to, *op, dot), coordinator);
+                    self.violations.extend(self.forwards.check((*op, to, from), now));
+                }
+            }
+            // The replica's data is incomplete, so it cannot report what the write replaced.
+            Message::Stored { ack: Some(Ack::OnNewDisk), .. } => self.ghost.note_blind_ack(now),
+            Message::Store { op: NO_REPLY, key, siblings, .. } => {
+                self.changes.note_sent(world, to, (key.len() + siblings.value_bytes()) as u64);
+            }
+            Message::Exchange(page) | Message::Tagged(_, page) if !page.entries().is_empty() => {
+                let sizes = page.entries().iter().map(|(key, siblings)| key.len() + siblings.value_bytes());
+                self.changes.note_sent(world, to, sizes.sum::<usize>() as u64);
+            }
+            _ => {}
         }
+    }
+
+    fn voted_on_layout(
+        &mut self,
+        world: &World,
+        host: usize,
+        &Decision { next, ballot, ref step }: &Decision,
+    ) {
+        match step {
+            DecisionStep::Ask(_) | DecisionStep::Answer(Answer::Refused(_)) => return,
+            DecisionStep::Answer(Answer::Accepted { .. }) => self.decisions.note_vote(host, next, ballot),
+            DecisionStep::Answer(_) => {}
+        }
+        self.violations.extend(adoptions::check_vote(world, host, next, ballot));
     }
 
     /// If read errors have triggered a table repair, the rewrite itself destroys the unreadable data, which may include
@@ -481,12 +519,6 @@ impl Judge {
             self.vote_ledger.excuse_unless(host, |key, _| !deleted.contains(key));
         }
         self.vote_ledger.answered(host, question, answer, now);
-        if let (Some((key, RegisterAsk::Promise(ballot))), RegisterAnswer::Holds { .. }) =
-            (self.vote_ledger.question(question), answer)
-            && self.has_intact_disks()
-        {
-            self.violations.extend(self.decisions.check_promise(world, host, key, *ballot));
-        }
         // A node running on an old copy of its disk may discover its data loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
         if node.is_some_and(Core::has_unlisted_disk) {
@@ -557,11 +589,16 @@ impl Judge {
 
     /// Records which data a sync has made durable. The node may already have halted, for example because its next sync
     /// failed.
-    fn follow(&mut self, host: usize, hosts: &[Host], now: Instant) {
+    fn follow(&mut self, world: &World, host: usize) {
         if self.stable.is_stopped() {
             return;
         }
-        for deleted in self.stable.follow(host, &hosts[host]) {
+        let (now, hosts) = (world.now(), world.hosts());
+        let (deleted_hints, setbacks) = self.stable.follow(host, &hosts[host]);
+        for setback in setbacks {
+            self.protocol.set_back(host, &setback, world, &self.ghost, &self.stable);
+        }
+        for deleted in deleted_hints {
             self.hint_ledger.close(host, &deleted, hosts, &mut self.stable, &self.ghost);
         }
         self.stable.catch_up(host, hosts);
@@ -584,6 +621,14 @@ impl Judge {
 
     pub fn hint_ledger(&self) -> &HintLedger {
         &self.hint_ledger
+    }
+
+    pub fn protocol(&self) -> &Protocol {
+        &self.protocol
+    }
+
+    pub fn spending(&self) -> &Spending {
+        &self.spending
     }
 
     pub fn vote_ledger(&self) -> &VoteLedger {

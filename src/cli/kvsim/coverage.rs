@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::eprintln;
 use std::format;
-use std::fs;
 use std::path::Path;
 use std::string::String;
 use std::vec::Vec;
@@ -96,15 +95,8 @@ impl Coverage {
 /// Compares a sweep's coverage with the baseline at `path`. Returns false if a fact or pair that is common in the
 /// baseline no longer occurs. Creates the baseline file if it does not exist.
 pub(super) fn compare(path: &Path, now: &Coverage) -> Result<bool, String> {
-    if !path.exists() {
-        let text = serde_json::to_string_pretty(now).expect("all keys are strings") + "\n";
-        fs::write(path, text).map_err(|error| load::complain(path, &error))?;
-        eprintln!("wrote {}", path.display());
-        return Ok(true);
-    }
-    let before: Coverage = serde_json::from_str(&load::text(path)?).map_err(|error| {
-        format!("kvsim: {}: {error}; delete the file and rerun the sweep", path.display())
-    })?;
+    let text = || serde_json::to_string_pretty(now).expect("all keys are strings") + "\n";
+    let Some(before) = load::baseline::<Coverage>(path, text)? else { return Ok(true) };
     if before.runs != now.runs {
         let (path, before, now) = (path.display(), before.runs, now.runs);
         return Err(format!(

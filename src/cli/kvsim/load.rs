@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::string::String;
 use std::sync::Arc;
 use std::time::Instant as RealInstant;
-use std::{format, string::ToString};
+use std::{eprintln, format, string::ToString};
+
+use serde::de::DeserializeOwned;
 
 use super::terminal;
 use crate::sim::debug::address;
@@ -134,6 +136,20 @@ impl Loaded {
 /// Returns the text of the file at `path`, or an error message.
 pub(super) fn text(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| complain(path, &error))
+}
+
+/// Reads the baseline with which a sweep compares itself. If there is none yet, creates it and returns `None`.
+pub(super) fn baseline<T: DeserializeOwned>(
+    path: &Path,
+    first: impl Fn() -> String,
+) -> Result<Option<T>, String> {
+    if !path.exists() {
+        fs::write(path, first()).map_err(|error| complain(path, &error))?;
+        eprintln!("wrote {}", path.display());
+        return Ok(None);
+    }
+    let wrong = |error| format!("kvsim: {}: {error}; delete the file and rerun the sweep", path.display());
+    serde_json::from_str(&text(path)?).map(Some).map_err(wrong)
 }
 
 /// Returns an error message for the file at `path`.

@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::costs;
 use super::load::Loaded;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats::{self, Classes};
@@ -32,6 +33,10 @@ pub(super) struct Record {
     pub failed: Vec<String>,
     /// The facts that occurred.
     pub facts: Vec<String>,
+    /// How often each of these facts occurred.
+    pub counts: BTreeMap<String, u64>,
+    /// The figures for which less is better. Latencies are in microseconds, and the recovery time is in milliseconds.
+    pub costs: BTreeMap<String, u64>,
     /// For each kind of fault, the facts that occurred during or shortly after a fault of that kind.
     pub met: BTreeMap<String, Vec<String>>,
     pub faults: BTreeMap<String, Fault>,
@@ -60,6 +65,8 @@ impl Record {
             (kind.to_string(), Fault { attempted, effective })
         });
         let failed = ended.checks.iter().filter(|check| !check.ok);
+        let facts =
+            || world.facts().filter(|fact| fact.1 > 0).map(|(fact, count)| (fact.name().into(), count));
         Record {
             scenario: loaded.path.display().to_string(),
             seed: ended.seed,
@@ -71,7 +78,9 @@ impl Record {
             sim_ns: world.now().0,
             ops: Ops { ok, rejected, unknown },
             failed: failed.map(|check| check.name.to_string()).collect(),
-            facts: world.facts().filter(|fact| fact.1 > 0).map(|(fact, _)| fact.name().into()).collect(),
+            facts: facts().map(|(name, _)| name).collect(),
+            counts: facts().collect(),
+            costs: costs::of_run(ended),
             met: met(world),
             faults: faults.collect(),
             replay: loaded.replay_line(ended),

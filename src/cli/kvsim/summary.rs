@@ -8,6 +8,7 @@ use std::{format, vec};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
+use super::costs::Costs;
 use super::coverage::Coverage;
 use super::ledger::{Head, Line, Source};
 use super::record::{Fault, Record};
@@ -88,6 +89,10 @@ impl Summary {
     /// Returns the combined coverage of all runs.
     pub fn coverage(&self) -> Coverage {
         Coverage::of(self.records())
+    }
+
+    pub fn costs(&self) -> Costs {
+        Costs::of(self.records())
     }
 
     fn object(&self) -> Object<'_> {

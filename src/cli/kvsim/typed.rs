@@ -200,6 +200,10 @@ pub struct Seeds {
     /// is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub coverage: Option<PathBuf>,
+    /// Compare each run's failed requests, latencies, frames and disk work with the baseline in this file, and fail if
+    /// one of them has clearly risen. The file is created if it does not exist.
+    #[arg(long, value_name = "FILE")]
+    pub costs: Option<PathBuf>,
     /// Write the results as JUnit XML.
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,

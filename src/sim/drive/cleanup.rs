@@ -30,8 +30,10 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
         let first = first_leftover(simulation, &keys, within);
         if first.is_none() || waited >= within {
             first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
-            return findings
-                .conclude("cleanup", format!("no tombstones, expired keys or moved data after {waited}"));
+            return findings.conclude(
+                "cleanup",
+                format!("no tombstones, long clocks, expired keys or moved data after {waited}"),
+            );
         }
         waited = Duration(waited.0 + waited.0 / 4 + Duration::from_secs(1).0).min(within);
         simulation.run_until(began + waited);
@@ -61,6 +63,9 @@ fn first_leftover(
             let (kind, what) = match () {
                 () if !node.replicas(key).contains(&node.id()) => ("surplus", "data that has moved"),
                 () if sweeps && held.is_deleted() && is_sweepable(&held) => ("tombstone", "a tombstone"),
+                () if sweeps && !held.is_deleted() && held.clock().is_long() => {
+                    ("long-clock", "a long clock")
+                }
                 () if has_good_clocks && has_expired(&held) => ("expired", "expired data"),
                 () => return None,
             };

@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
-use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::quorum::ballot::Ballot;
 use crate::ring::layout::{Layout, LayoutId};
@@ -17,7 +15,6 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
-use crate::sim::judge::remains;
 use crate::sim::judge::stable::StableStorage;
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
@@ -27,8 +24,6 @@ use crate::sim::world::operation::Operation;
 pub struct Decisions {
     /// The hosts that have sent a vote for each proposed layout, by ballot.
     votes: BTreeMap<LayoutId, BTreeMap<Ballot, BTreeSet<usize>>>,
-    /// The number of promises for registers that nodes have sent while their logs had unsynced writes.
-    promises: u64,
 }
 
 impl Decisions {
@@ -45,28 +40,6 @@ impl Decisions {
         (2 * votes <= members).then(|| {
             let text = format!("layout {version} was adopted at {now} with {votes} of {members} votes");
             Finding::new("layout-without-majority", text).at(now)
-        })
-    }
-
-    /// Checks that a promise that `host` has just sent would survive a power failure. Opening a disk is slow, so the
-    /// judge examines ever fewer promises as the run goes on.
-    pub fn check_promise(
-        &mut self,
-        world: &World,
-        host: usize,
-        key: &Bytes,
-        ballot: RegisterBallot,
-    ) -> Option<Finding> {
-        world.hosts()[host].node.as_ref().filter(|node| node.durable() < node.appended())?;
-        self.promises += 1;
-        if !self.promises.is_power_of_two() {
-            return None;
-        }
-        (remains::after_power_loss(&world.hosts()[host])?.promised(key)? < ballot).then(|| {
-            let (name, now) = (host + 1, world.now());
-            let text =
-                format!("n{name} made a promise for {key:?} at {now}, but the promise is not on its disk");
-            Finding::new("vote-not-on-disk", text).key(key).on_host(host).at(now)
         })
     }
 }

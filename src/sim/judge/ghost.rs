@@ -24,7 +24,7 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
-use crate::node::config::Config;
+use crate::node::config::{Config, HINT_AGE_MAX};
 use crate::node::limits::Limits;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -301,7 +301,7 @@ impl Ghost {
         });
         let mut remains: Vec<(usize, Remains)> = remains.collect();
         let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
-        let may_drop = |host: usize| instead.is_some() && has_little_hint_space(world.hosts()[host].config());
+        let may_drop = |host: usize| instead.is_some() && may_drop_hints(world.hosts()[host].config());
         let hinted = hints(&mut remains, &mut live, may_drop, instead.map(|(host, _)| &world.hosts()[host]));
         let mut lost = Losses::default();
         // While all nodes are down, only their disks know the layout.
@@ -432,9 +432,9 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
     stores.collect()
 }
 
-/// Returns whether a node's hints may fill their space within a run. No run comes near the default limit.
-fn has_little_hint_space(config: &Config) -> bool {
-    config.limits.hints_bytes_max < Limits::default().hints_bytes_max
+/// Returns whether a node's hints may fill their space or expire within a run. No run comes near the default limits.
+fn may_drop_hints(config: &Config) -> bool {
+    config.limits.hints_bytes_max < Limits::default().hints_bytes_max || config.hint_age_max < HINT_AGE_MAX
 }
 
 /// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store also

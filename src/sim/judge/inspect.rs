@@ -158,6 +158,16 @@ pub trait Inspect {
         self.node().look().floor()
     }
 
+    /// Returns the floor that applies to a key.
+    fn floor_of(&self, key: &[u8]) -> u32 {
+        self.node().look().floor_of(key)
+    }
+
+    /// Returns the series to which this node assigns its writes.
+    fn series(&self) -> u32 {
+        self.node().look().series()
+    }
+
     /// Returns the number of tables with unrepaired damage.
     fn damaged_tables(&self) -> u64 {
         self.node().look().damaged_tables()

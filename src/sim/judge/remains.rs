@@ -11,6 +11,7 @@ use crate::node::cluster::notes::{self, Notes};
 use crate::node::identity;
 use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace, promises};
+use crate::quorum::register::Promise;
 use crate::ring::layout::Layout;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::disk::durable::Durable;
@@ -131,13 +132,13 @@ pub struct DurableLog(LogTail);
 
 /// A write that a node has logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Logged<'a> {
-    pub position: Position,
-    pub key: &'a [u8],
-    /// The target of the hint that was written or deleted, or `None` for a write to the node's own data.
-    pub hint_for: Option<NodeId>,
-    /// The clock of the stored siblings, or `None` if the key or the hint was deleted.
-    pub clock: Option<Clock>,
+pub enum Logged<'a> {
+    /// The clock of a key's new data, or `None` if the node has removed the key.
+    Data { key: &'a [u8], clock: Option<Clock> },
+    /// The clock of a hint's new data, or `None` if the node has deleted the hint.
+    Hint { position: Position, target: NodeId, key: &'a [u8], clock: Option<Clock> },
+    /// The lowest ballot that the node will consider for a register, or `None` if it has removed the record.
+    Promise { key: &'a [u8], least: Option<RegisterBallot> },
 }
 
 impl DurableLog {
@@ -162,10 +163,13 @@ impl DurableLog {
         let _ = self.0.read(&mut Durable::of(disk), |position, engine_key, value| {
             if let Some((_, key)) = keyspace::parse_data_key(engine_key) {
                 let clock = value.map(|value| keyspace::decode_clock(value).unwrap_or_default());
-                each(Logged { position, key, hint_for: None, clock });
+                each(Logged::Data { key, clock });
             } else if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
                 let clock = value.map(|value| hint_store::clock(value).unwrap_or_default());
-                each(Logged { position, key, hint_for: Some(target), clock });
+                each(Logged::Hint { position, target, key, clock });
+            } else if let Some(key) = keyspace::parse_promise_key(engine_key) {
+                let promise = value.and_then(|value| keyspace::decode_value::<Promise>(value).ok());
+                each(Logged::Promise { key, least: promise.map(|promise| promise.least) });
             }
         });
     }

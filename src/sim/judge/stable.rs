@@ -14,6 +14,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::map::Map;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::sim::judge::inspect::Inspect;
@@ -39,9 +40,34 @@ struct StableDisk {
     log: Option<DurableLog>,
     /// The last log position on the disk when the node started.
     recovered: Position,
-    /// The clocks of the keys that were logged, or read by [`StableStorage::read`], since the node started.
-    data: Map<Bytes, Clock>,
-    hints: BTreeMap<(NodeId, Bytes), Clock>,
+    /// The clocks of the keys that were logged since the node started.
+    logged: Map<Bytes, Clock>,
+    /// The clocks that [`StableStorage::read`] has read. A flush can put them ahead of the log.
+    read: Map<Bytes, Clock>,
+    /// The last clocks of the keys that the node has removed since it started.
+    removed: Map<Bytes, Clock>,
+    /// Each hint's clock and log position. The position is zero if the hint was read from the disk.
+    hints: BTreeMap<(NodeId, Bytes), (Clock, Position)>,
+    /// The promises for registers that were logged since the node started.
+    promises: Map<Bytes, RegisterBallot>,
+}
+
+/// One state of a hint on a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct StableHint {
+    pub target: NodeId,
+    pub key: Bytes,
+    state: (Clock, Position),
+}
+
+/// A write that left a key with a clock that does not cover the key's previous clock.
+#[derive(Clone, Debug)]
+pub struct Setback {
+    pub key: Bytes,
+    pub before: Clock,
+    pub after: Clock,
+    /// Whether the node had removed the key in between.
+    pub was_removed: bool,
 }
 
 /// A hint that a node has durably deleted.
@@ -82,10 +108,14 @@ impl StableStorage {
         let mut remains = remains::after_power_loss(host);
         let recovered = remains.as_ref().map(Remains::appended).unwrap_or_default();
         let hints = remains.as_mut().map(Remains::hints).unwrap_or_default();
-        let hints = hints.into_iter().map(|(target, key, clock)| ((target, key), clock)).collect();
+        let hints = hints
+            .into_iter()
+            .map(|(target, key, clock)| ((target, key), (clock, Position::default())))
+            .collect();
         let mut log = DurableLog::begin(&host.disk);
         log.iter_mut().for_each(|log| log.read(&host.disk, |_| ()));
-        Arc::make_mut(&mut self.disks)[number] = StableDisk { log, recovered, data: Map::default(), hints };
+        Arc::make_mut(&mut self.disks)[number] =
+            StableDisk { log, recovered, hints, ..StableDisk::default() };
     }
 
     /// Discards the cached state of a node's disk and rereads the disk, even if it has moved to another host.
@@ -103,42 +133,96 @@ impl StableStorage {
         }
     }
 
-    /// Reads the writes that have become durable since the last call. Returns the hints that those writes deleted.
-    pub fn follow(&mut self, number: usize, host: &Host) -> Vec<DeletedHint> {
-        let mut deleted = Vec::new();
-        let StableDisk { log, data, hints, .. } = &mut Arc::make_mut(&mut self.disks)[number];
-        let Some(log) = log else { return deleted };
-        log.read(&host.disk, |Logged { position, key, hint_for, clock }| match (hint_for, clock) {
-            (None, Some(clock)) => match data.get_mut(key) {
-                Some(known) => *known = clock,
-                None => drop(data.insert(Bytes::new(key), clock)),
-            },
+    /// Reads the writes that have become durable since the last call. Returns the hints that those writes deleted, and
+    /// the clocks that they set back.
+    pub fn follow(&mut self, number: usize, host: &Host) -> (Vec<DeletedHint>, Vec<Setback>) {
+        let (mut deleted, mut setbacks) = (Vec::new(), Vec::new());
+        let StableDisk { log, logged, read, removed, hints, promises, .. } =
+            &mut Arc::make_mut(&mut self.disks)[number];
+        let Some(log) = log else { return (deleted, setbacks) };
+        log.read(&host.disk, |entry| match entry {
+            Logged::Data { key, clock: Some(after) } => {
+                let known = logged.get_mut(key);
+                let before = known.as_deref().map(|known| (known, false));
+                let before = before.or_else(|| Some((removed.get(key)?, true)));
+                setbacks.extend(before.filter(|(before, _)| !after.descends(before)).map(
+                    |(before, was_removed)| Setback {
+                        key: Bytes::new(key),
+                        before: before.clone(),
+                        after: after.clone(),
+                        was_removed,
+                    },
+                ));
+                match known {
+                    Some(known) => *known = after,
+                    None => drop(logged.insert(Bytes::new(key), after)),
+                }
+            }
             // The node has removed a tombstone. The key's clock will be reread from the disk if needed.
-            (None, None) => drop(data.remove(key)),
-            (Some(target), Some(clock)) => drop(hints.insert((target, Bytes::new(key)), clock)),
-            (Some(target), None) => {
+            Logged::Data { key, clock: None } => {
+                read.remove(key);
+                if let Some(last) = logged.remove(key) {
+                    removed.insert(Bytes::new(key), last);
+                }
+            }
+            Logged::Hint { position, target, key, clock: Some(clock) } => {
+                hints.insert((target, Bytes::new(key)), (clock, position));
+            }
+            Logged::Hint { position, target, key, clock: None } => {
                 let hint = hints.remove_entry(&(target, Bytes::new(key)));
-                deleted.extend(hint.map(|((target, key), clock)| DeletedHint {
+                deleted.extend(hint.map(|((target, key), (clock, _))| DeletedHint {
                     position,
                     target,
                     key,
                     clock,
                 }));
             }
+            Logged::Promise { key, least: Some(least) } => drop(promises.insert(Bytes::new(key), least)),
+            Logged::Promise { key, least: None } => drop(promises.remove(key)),
         });
-        deleted
+        (deleted, setbacks)
+    }
+
+    /// Returns the promise for a register on a disk, or `None` if none has been logged since the node started.
+    pub fn promised(&self, number: usize, key: &Bytes) -> Option<RegisterBallot> {
+        self.disks[number].promises.get(key).copied()
+    }
+
+    pub fn each_hint(&self, number: usize) -> impl Iterator<Item = StableHint> {
+        let hints = self.disks[number].hints.iter();
+        hints.map(|((target, key), state)| StableHint {
+            target: *target,
+            key: key.clone(),
+            state: state.clone(),
+        })
+    }
+
+    /// Returns the first hint on a disk for a target that is not `skipped`.
+    pub fn first_hint_unless(&self, number: usize, skipped: impl Fn(NodeId) -> bool) -> Option<StableHint> {
+        let ((target, key), state) =
+            self.disks[number].hints.iter().find(|((target, _), _)| !skipped(*target))?;
+        Some(StableHint { target: *target, key: key.clone(), state: state.clone() })
+    }
+
+    /// Returns whether a hint has been neither deleted nor written again.
+    pub fn has_unchanged(&self, number: usize, hint: &StableHint) -> bool {
+        self.disks[number].hints.get(&(hint.target, hint.key.clone())) == Some(&hint.state)
     }
 
     /// Returns a key's clock on a disk, or `None` if the key has been neither logged nor read since the node started.
     pub fn clock(&self, number: usize, key: &Bytes) -> Option<&Clock> {
-        self.disks[number].data.get(key)
+        let StableDisk { logged, read, .. } = &self.disks[number];
+        logged.get(key).or_else(|| read.get(key))
     }
 
     /// Returns the same clock as [`StableStorage::clock`], but reads the node's disk if necessary.
     pub fn read(&mut self, number: usize, hosts: &[Host], key: &Bytes) -> &Clock {
         self.catch_up(number, hosts);
-        let StableDisk { data, .. } = &mut Arc::make_mut(&mut self.disks)[number];
-        data.get_or_insert_with(key.clone(), || {
+        let StableDisk { logged, read, .. } = &mut Arc::make_mut(&mut self.disks)[number];
+        if let Some(clock) = logged.get(key) {
+            return clock;
+        }
+        read.get_or_insert_with(key.clone(), || {
             let remains = remains::after_power_loss(&hosts[disk_of(number, hosts)]);
             let held = remains.and_then(|mut remains| remains.load(key));
             held.map(|held| held.clock().clone()).unwrap_or_default()
@@ -147,14 +231,16 @@ impl StableStorage {
 
     /// Discards the cached clock of a key. Table repair and ingestion change keys without using the log.
     pub fn forget(&mut self, number: usize, key: &Bytes) {
-        Arc::make_mut(&mut self.disks)[number].data.remove(key);
+        let StableDisk { logged, read, .. } = &mut Arc::make_mut(&mut self.disks)[number];
+        logged.remove(key);
+        read.remove(key);
     }
 
     /// Returns whether disk `number` holds the write `dot` in a hint for one of `targets`.
     pub fn has_hint(&self, number: usize, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         let hints = &self.disks[number].hints;
         let mut kept = targets.iter().filter_map(|target| hints.get(&(*target, key.clone())));
-        !hints.is_empty() && kept.any(|clock| clock.covers(dot))
+        !hints.is_empty() && kept.any(|(clock, _)| clock.covers(dot))
     }
 
     /// Returns whether any disk holds the write `dot` in a hint for one of `targets`.
@@ -166,7 +252,7 @@ impl StableStorage {
     #[cfg(test)]
     pub(crate) fn first_hint(&self) -> Option<(usize, NodeId, Bytes, Clock)> {
         self.disks.iter().enumerate().find_map(|(number, disk)| {
-            let ((target, key), clock) = disk.hints.first_key_value()?;
+            let ((target, key), (clock, _)) = disk.hints.first_key_value()?;
             Some((number, *target, key.clone(), clock.clone()))
         })
     }

@@ -65,11 +65,6 @@ impl VoteLedger {
         keep_last(questions, QUESTIONS_MAX);
     }
 
-    /// Returns the request that a proposer sent with the given number, if the ledger still has it.
-    pub fn question(&self, (proposer, op): (usize, OpId)) -> Option<&(Bytes, RegisterAsk)> {
-        self.questions.get(&proposer)?.get(&op)
-    }
-
     /// Checks a replica's reply against its earlier replies.
     pub fn answered(
         &mut self,

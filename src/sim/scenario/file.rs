@@ -96,6 +96,7 @@ pub(super) struct Cluster {
     pub exchange_every: Option<Spanned<As<Duration>>>,
     pub scrub_every: Option<Spanned<As<Duration>>>,
     pub sweep_every: Option<Spanned<As<Duration>>>,
+    pub hint_age_max: Option<Spanned<As<Duration>>>,
     pub grow_after: Option<Spanned<As<Duration>>>,
     pub shrink_after: Option<Spanned<As<Duration>>>,
 }

@@ -128,6 +128,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
         set(&mut config.exchange_every, &cluster.exchange_every);
         set(&mut config.scrub_every, &cluster.scrub_every);
         set(&mut config.sweep_every, &cluster.sweep_every);
+        set(&mut config.hint_age_max, &cluster.hint_age_max);
         set(&mut config.grow_after, &cluster.grow_after);
         set(&mut config.shrink_after, &cluster.shrink_after);
         limits::set(&mut config, &file.limits, &file.storage)?;

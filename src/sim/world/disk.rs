@@ -44,6 +44,16 @@ pub struct Cost {
     pub syncs: u64,
 }
 
+impl core::ops::AddAssign for Cost {
+    fn add_assign(&mut self, other: Cost) {
+        self.reads += other.reads;
+        self.read_bytes += other.read_bytes;
+        self.appends += other.appends;
+        self.append_bytes += other.append_bytes;
+        self.syncs += other.syncs;
+    }
+}
+
 /// A sync in progress. It covers only what was written to its target before the sync started.
 #[derive(Clone, Debug, Hash)]
 pub struct SyncMark {

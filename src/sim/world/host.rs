@@ -148,6 +148,8 @@ pub struct Host {
     pub harmed: bool,
     /// Whether the disk has been replaced with an empty disk or an old copy since the node last started.
     pub has_new_disk: bool,
+    /// The disk operations of all the nodes that have run on this host.
+    pub spent: Cost,
     /// The time at which the node last started from a newly replaced disk.
     pub replaced: Option<Instant>,
     config: Config,
@@ -234,6 +236,7 @@ impl Host {
             hurt: false,
             harmed: false,
             has_new_disk: false,
+            spent: Cost::default(),
             replaced: None,
             config,
             id_stride: 1,
@@ -427,7 +430,7 @@ impl Host {
     pub fn slice(&mut self, id: JobId) -> Then {
         let job = self.jobs.get_mut(&id).expect("only an unfinished job gets a slice");
         let progress = job.step(&mut self.disk, SLICE);
-        let cost = self.disk.take_cost();
+        let cost = self.take_cost();
         let cost = self.impairments.disk(Duration(cost_of(cost))).0 + self.impairments.computing(self.cpu).0;
         match progress {
             Progress::More => Then::Slice(id, Duration(cost)),
@@ -450,17 +453,18 @@ impl Host {
         let factor = if self.slow_syncs.chance(self.plan.slow) { SLOW_SYNC_FACTOR } else { 1 };
         let mark = self.disk.begin_sync(target);
         // The sync runs in the background and costs no CPU time.
-        self.disk.take_cost();
+        self.take_cost();
         let mark = mark?;
         let sync = self.next_sync;
         self.next_sync += 1;
+        self.spent.syncs += 1;
         self.syncs.insert(sync, Sync { target, mark, by });
         Ok((sync, after.saturating_mul(factor)))
     }
 
     /// Keeps the processor busy for the duration of the last step.
     fn charge(&mut self, now: Instant) {
-        let cost = self.disk.take_cost();
+        let cost = self.take_cost();
         let waiting = self.plan.sync_min.saturating_mul(cost.syncs);
         self.step = Step { began: now, computing: self.cpu, disk: Duration(cost_of(cost) + waiting.0) };
         self.busy_until = now + self.takes();
@@ -468,6 +472,12 @@ impl Host {
     }
 
     /// Returns the duration of the current step under the active impairments.
+    fn take_cost(&mut self) -> Cost {
+        let cost = self.disk.take_cost();
+        self.spent += cost;
+        cost
+    }
+
     fn takes(&mut self) -> Duration {
         let Step { computing, disk, .. } = self.step;
         Duration(self.impairments.computing(computing).0 + self.impairments.disk(disk).0)

@@ -3,14 +3,10 @@
 use std::string::String;
 use std::sync::Arc;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
-use crate::base::time::Duration;
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
-use crate::quorum::ballot::Ballot;
-use crate::quorum::register::{RegisterAnswer, RegisterAsk};
-use crate::ring::layout::LayoutId;
+use crate::node::message::Message;
 
 /// A detail of an event. Hosts are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,16 +42,10 @@ pub enum Observation {
         /// The number of replicas that contributed to the result, according to the coordinator.
         replicas: u8,
     },
-    /// A node sent the acknowledgement of the write `op` to the node that had forwarded it.
-    Reported { host: usize, to: usize, op: OpId, dot: Dot },
+    /// A node sent a frame of `bytes` bytes, which may never arrive.
+    Sent { from: usize, to: usize, message: Message, bytes: usize },
     /// A node is about to process the outcome of the write `op`, which another node coordinated.
     Relays { host: usize, op: OpId },
-    /// A proposer sent a replica a request for the register `key`.
-    RegisterAsked { proposer: usize, op: OpId, key: Bytes, ask: RegisterAsk },
-    /// A replica replied to a proposer's request. `op` identifies the request.
-    RegisterAnswered { replica: usize, proposer: usize, op: OpId, answer: RegisterAnswer },
-    /// A node sent a gossip frame of this size.
-    Gossiped { bytes: usize },
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was replaced with an empty one because corruption prevented its node from starting.
@@ -69,16 +59,10 @@ pub enum Observation {
     /// A node is repairing a table even though another replica is damaged in the same range. Any data held only by
     /// those two replicas is lost.
     DamageShared { host: usize },
-    /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
-    BlindAck,
     /// A node adopted or retired a layout.
     Adopted { host: usize },
-    /// A node sent a proposer its promise or its acceptance for the layout `next`.
-    VotedOnLayout { host: usize, next: LayoutId, ballot: Ballot, has_accepted: bool },
-    /// A write that host `from` forwards to host `to` reached another stage.
-    Forwarding { op: OpId, from: usize, to: usize, stage: ForwardStage },
-    /// A transfer or a repair sent this many bytes of keys and values to a node.
-    Copied { to: usize, bytes: u64 },
+    /// The write `op`, which host `from` has forwarded, reached the node on host `to`.
+    ForwardArrived { op: OpId, from: usize, to: usize },
     /// A node founded a cluster.
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.
@@ -87,15 +71,4 @@ pub enum Observation {
     Yielded,
     /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ForwardStage {
-    /// The write was sent with a deadline.
-    Sent {
-        timeout: Duration,
-    },
-    Arrived,
-    /// The recipient asked whether the sender is still waiting.
-    Questioned,
 }

@@ -97,6 +97,10 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         let timeout = log_span(draws, millis(200), millis(5_000));
         percent(draws, 30).then(|| span(timeout))
     });
+    draft.set("cluster", "hint_age_max", |draws| {
+        let age = log_span(draws, millis(100), millis(3_000));
+        percent(draws, 15).then(|| span(age))
+    });
     draft.set("cluster", "sloppy", |draws| percent(draws, 20).then_some(Value::Boolean(false)));
     let names = draft.get("cluster", "zones").and_then(Value::as_array);
     let mut names: Vec<String> =

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::base::id::ClusterId;
 use crate::base::time::Instant;
 use crate::node::input::Input;
-use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
 use crate::sim::world::World;
@@ -21,14 +20,11 @@ impl World {
         let Some(sender) = self.hosts[from].sender else { return };
         for send in out.sends.drain(..) {
             let Some(to) = self.recipient(from, &send.to) else { continue };
-            self.note_message(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
-            if matches!(send.message, Message::Gossip(_) | Message::Attested(..) | Message::Notices(_)) {
-                self.observations.push(Observation::Gossiped { bytes: self.scratch.frame.len() });
-            }
-            let fate =
-                self.fate(Subject { from, to, kind: kind_of(&send.message) }, self.scratch.frame.len());
+            let (kind, bytes) = (kind_of(&send.message), self.scratch.frame.len());
+            self.observations.push(Observation::Sent { from, to, message: send.message, bytes });
+            let fate = self.fate(Subject { from, to, kind }, bytes);
             let frame: Arc<[u8]> = self.scratch.frame.as_slice().into();
             let Fate::Arrives { after, again, garbled, astray } = fate else {
                 self.observations.push(Observation::Lost { from, to, frame });

@@ -1,14 +1,11 @@
 //! Records details of nodes' replies and messages that the judge could not reconstruct later.
 
-use crate::node::cluster::decision::DecisionStep;
 use crate::node::input::Input;
-use crate::node::message::{Message, NO_REPLY};
+use crate::node::message::Message;
 use crate::node::request::Outcome;
-use crate::quorum::ballot::Answer;
-use crate::quorum::write::Ack;
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
-use crate::sim::world::observation::{ForwardStage, Observation};
+use crate::sim::world::observation::Observation;
 
 impl World {
     pub(super) fn note_acknowledgement(&mut self, client: u32, ordinal: u32, outcome: &Outcome) {
@@ -31,56 +28,7 @@ impl World {
         if let Message::Forwarded { op, .. } = *message {
             self.observations.push(Observation::Relays { host: to, op });
         } else if let Some((forwarding, from)) = message.forwarding().zip(host_of(from.node)) {
-            self.observations.push(Observation::Forwarding {
-                op: forwarding.op,
-                from,
-                to,
-                stage: ForwardStage::Arrived,
-            });
+            self.observations.push(Observation::ForwardArrived { op: forwarding.op, from, to });
         }
-    }
-
-    pub(super) fn note_message(&mut self, from: usize, to: usize, message: &Message) {
-        let observation = match message {
-            Message::Register { op, key, ask } => {
-                Observation::RegisterAsked { proposer: from, op: *op, key: key.clone(), ask: (**ask).clone() }
-            }
-            Message::Registered { op, answer } => {
-                let answer = (**answer).clone();
-                Observation::RegisterAnswered { replica: from, proposer: to, op: *op, answer }
-            }
-            Message::Forwarded { op, outcome: Some(outcome) } => match **outcome {
-                Outcome::Written { dot, .. } | Outcome::Swapped { dot, .. } => {
-                    Observation::Reported { host: from, to, op: *op, dot }
-                }
-                _ => return,
-            },
-            Message::Stored { ack: Some(Ack::OnNewDisk), .. } => Observation::BlindAck,
-            Message::Decision(decision) => match decision.step {
-                DecisionStep::Ask(_) | DecisionStep::Answer(Answer::Refused(_)) => return,
-                DecisionStep::Answer(ref answer) => Observation::VotedOnLayout {
-                    host: from,
-                    next: decision.next,
-                    ballot: decision.ballot,
-                    has_accepted: matches!(answer, Answer::Accepted { .. }),
-                },
-            },
-            Message::ForwardUntil(forwarding, _) => {
-                let Some(timeout) = forwarding.request.options.timeout else { return };
-                Observation::Forwarding { op: forwarding.op, from, to, stage: ForwardStage::Sent { timeout } }
-            }
-            &Message::DeadlineWanted { op, .. } => {
-                Observation::Forwarding { op, from: to, to: from, stage: ForwardStage::Questioned }
-            }
-            Message::Store { op: NO_REPLY, key, siblings, .. } => {
-                Observation::Copied { to, bytes: (key.len() + siblings.value_bytes()) as u64 }
-            }
-            Message::Exchange(page) | Message::Tagged(_, page) if !page.entries().is_empty() => {
-                let sizes = page.entries().iter().map(|(key, siblings)| key.len() + siblings.value_bytes());
-                Observation::Copied { to, bytes: sizes.sum::<usize>() as u64 }
-            }
-            _ => return,
-        };
-        self.observations.push(observation);
     }
 }

@@ -28,6 +28,8 @@ pub enum Handicap {
     EagerRepair,
     SlowTransfers,
     Sweeps,
+    /// Not a handicap for the nodes, but a check that is too slow for every drill.
+    Cleanup,
 }
 
 impl Handicap {
@@ -60,6 +62,7 @@ impl Handicap {
             }
             Self::RareExchange => "cluster.exchange_every = '10s'".into(),
             Self::EagerRepair => "cluster = { exchange_every = '150ms', scrub_every = '100ms' }".into(),
+            Self::Cleanup => "expect.cleanup = '600s'".into(),
             Self::Sweeps => {
                 format!(
                     "cluster = {{ exchange_every = '150ms', sweep_every = '{}ms' }}",

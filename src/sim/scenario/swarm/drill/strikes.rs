@@ -21,6 +21,8 @@ pub enum Strike {
     Crash,
     Stop,
     Blackout,
+    /// All nodes stop cleanly, one after the other.
+    Rollout,
     Pause,
     WrongClock,
     /// Up to half of the nodes are cut off from the others.
@@ -43,6 +45,8 @@ pub enum Strike {
     Secession,
     /// A node joins, or changes its capacity.
     Move,
+    /// A running node is told to leave.
+    Leave,
     /// A node is removed while it is down, and returns with its old data just before the end.
     Exile,
 }
@@ -57,7 +61,7 @@ pub fn draw(draft: &mut Draft, stage: &Stage, strikes: [Strike; 2]) -> Vec<Strin
     let mut faults: Vec<String> =
         (founders + 1..=early).map(|node| format!("restart = {{ at = '50ms', node = 'n{node}' }}")).collect();
     let names = (1..=early.max(founders).min(stage.nodes)).map(|node| format!("n{node}")).collect();
-    let mut round = Round { stage, names, has_exiled: false };
+    let mut round = Round { stage, names, has_removed: false };
     let (is_roaming, has_one_victim) = (percent(draws, 50), percent(draws, 50));
     for at in (stage.start..stage.end.saturating_sub(stage.beat)).step_by(stage.beat as usize) {
         match is_roaming {
@@ -80,7 +84,7 @@ struct Round<'a> {
     stage: &'a Stage,
     /// The nodes that have been started, with the victims first.
     names: Vec<String>,
-    has_exiled: bool,
+    has_removed: bool,
 }
 
 impl Round<'_> {
@@ -97,6 +101,9 @@ impl Round<'_> {
             Strike::Crash => format!("crash = {{ {power}, {node} }}"),
             Strike::Stop => format!("stop = {{ {briefly}, {node} }}"),
             Strike::Blackout => format!("rolling = {{ {power}, every = '1us' }}"),
+            Strike::Rollout => {
+                format!("rolling = {{ {briefly}, every = '{}ms', clean = true }}", 1 + lasts / count as u64)
+            }
             Strike::Pause => format!("pause = {{ {lasting}, {node} }}"),
             Strike::WrongClock => {
                 format!("clock = {{ {lasting}, {node}, offset = '{}' }}", pick(draws, &["+2s", "-2s"]))
@@ -138,9 +145,13 @@ impl Round<'_> {
                 format!("partition = {{ {lasting}, groups = [['n1']] }}\nwipe = {{ {briefly}, node = 'n1' }}")
             }
             Strike::Move => self.move_slots(&at, &briefly, draws),
-            Strike::Exile if self.has_exiled => String::new(),
+            Strike::Leave | Strike::Exile if self.has_removed => String::new(),
+            Strike::Leave => {
+                self.has_removed = true;
+                format!("leave = {{ {at}, {node} }}")
+            }
             Strike::Exile => {
-                self.has_exiled = true;
+                self.has_removed = true;
                 let away = self.stage.end.saturating_sub(start + 600).max(1);
                 format!(
                     "crash = {{ {at}, for = '{away}ms', {node}, on = 'now' }}\nleave = {{ {at}, {node} }}"

@@ -15,7 +15,7 @@ pub struct Theme {
     pub handicaps: &'static [Handicap],
 }
 
-pub const THEMES: [&Theme; 12] = [
+pub const THEMES: [&Theme; 15] = [
     &POWER_CUTS,
     &AMNESIA,
     &DUELS,
@@ -28,6 +28,9 @@ pub const THEMES: [&Theme; 12] = [
     &SICK_DISKS,
     &MOVES,
     &SCHISMS,
+    &LONG_CLOCKS,
+    &FULL_DISKS,
+    &MAINTENANCE,
 ];
 
 /// Nodes lose what they have not synced, after others may have seen it.
@@ -148,4 +151,34 @@ const MOVES: Theme = Theme {
     first: &[Move],
     second: &[Split, Split, Rivalry, Shatter, MissedWrites, Stall],
     handicaps: &[SlowTransfers, FewReplicas, RareExchange],
+};
+
+/// Stand-ins add one actor after another to the clocks of a few keys, and sweeps have to remove them again.
+const LONG_CLOCKS: Theme = Theme {
+    nodes: &[5, 6],
+    beat: (512, 1_000),
+    workloads: &[Contexts, Types, Commands],
+    first: &[Shatter, Shatter, Split],
+    second: &[Rest, Rest, Crash],
+    handicaps: &[Sloppy, FewReplicas, WeakQuorums, Sweeps, Cleanup],
+};
+
+/// A node stops or starts while its disk has no room for what that takes.
+const FULL_DISKS: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (512, 1_500),
+    workloads: &[Cold, Plain, Registers, Scripts],
+    first: &[Full],
+    second: &[Stop, Stop, Crash, Restore, Rivalry],
+    handicaps: &[SmallTables, SlowDisks],
+};
+
+/// Nodes restart, join and leave while some of them keep hints and a sweep is waiting for those.
+const MAINTENANCE: Theme = Theme {
+    nodes: &[4, 5, 6],
+    beat: (2_048, 4_000),
+    workloads: &[Cold, Deletes, Plain],
+    first: &[Split, MissedWrites, Move],
+    second: &[Rollout, Rollout, Leave],
+    handicaps: &[Sloppy, Sweeps, FewReplicas],
 };

@@ -1,0 +1,171 @@
+//! Compares the costs of a sweep's runs with those of the same runs before a change.
+//!
+//! A bug that wastes frames or slows requests down breaks no guarantee, so every run still passes. Nor can one run reveal
+//! it: after any change, a run takes another course, and its figures rise or fall by chance. Chance is as likely to lower
+//! a figure as to raise it, though. The comparison therefore counts, for each figure, the runs in which it has risen and
+//! those in which it has fallen (a sign test), and reports a figure only if one direction clearly prevails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::string::{String, ToString};
+use std::vec::Vec;
+use std::{eprintln, format};
+
+use serde::{Deserialize, Serialize};
+
+use super::load;
+use super::record::Record;
+use crate::base::time::Instant;
+use crate::sim::drive::run::Ended;
+use crate::sim::report::stats;
+use crate::sim::world::disk::Cost;
+use crate::sim::world::operation::{Class, Operation};
+
+/// A figure has risen or fallen in a run only if one value exceeds the other by this percentage.
+const STEP_PERCENT: u128 = 5;
+/// How far the counts of rises and falls must be apart, in standard deviations. By chance, a figure that has not changed
+/// rises this far in about one sweep in 30,000.
+const DEVIATIONS: usize = 4;
+
+/// Returns the figures of a run for which less is better. Those that are zero are omitted.
+pub(super) fn of_run(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
+    let history = world.history();
+    let failed = |class| history.iter().filter(|operation| operation.class() == class).count() as u64;
+    let disks = |figure: fn(&Cost) -> u64| world.hosts().iter().map(|host| figure(&host.spent)).sum();
+    let mut costs: BTreeMap<String, u64> = [
+        ("rejected operations", failed(Class::Rejected)),
+        ("unknown outcomes", failed(Class::Unknown)),
+        ("recovery time", world.now().since(Instant::ZERO + world.scenario().duration).as_millis()),
+        ("syncs", disks(|cost| cost.syncs)),
+        ("bytes read from disk", disks(|cost| cost.read_bytes)),
+        ("bytes written to disk", disks(|cost| cost.append_bytes)),
+        ("disk space", world.hosts().iter().map(|host| host.disk.used()).sum()),
+    ]
+    .map(|(name, value)| (name.to_string(), value))
+    .into();
+    for (name, is_write) in [("read", false), ("write", true)] {
+        let of_kind = history.iter().filter(|operation: &&Operation| operation.is_write() == is_write);
+        if let Some(latency) = stats::latency(of_kind) {
+            let named = [("p50", latency.p50), ("p90", latency.p90), ("p99", latency.p99)];
+            costs.extend(named.map(|(rank, nanos)| (format!("{name} latency {rank}"), nanos / 1_000)));
+        }
+    }
+    for sent in judge.spending().sent() {
+        costs.insert(format!("{} frames", sent.kind), sent.frames);
+        costs.insert(format!("{} bytes", sent.kind), sent.bytes);
+    }
+    costs.retain(|_, value| *value > 0);
+    costs
+}
+
+/// Each figure's value in each run of a sweep.
+type Columns = BTreeMap<String, Vec<u64>>;
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Costs {
+    seeds: Vec<u64>,
+    costs: Columns,
+    /// How often each fact occurred. More is neither better nor worse, but a change helps to explain a cost.
+    facts: Columns,
+}
+
+/// A figure that has moved in one direction far more often than in the other.
+#[derive(Debug, PartialEq, Eq)]
+struct Shift<'a> {
+    name: &'a str,
+    rises: usize,
+    falls: usize,
+}
+
+impl Costs {
+    pub fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Costs {
+        let records: Vec<&Record> = records.collect();
+        let columns = |figures: fn(&Record) -> &BTreeMap<String, u64>| {
+            let names: BTreeSet<&String> = records.iter().flat_map(|record| figures(record).keys()).collect();
+            let column =
+                |name| records.iter().map(|it| figures(it).get(name).copied().unwrap_or(0)).collect();
+            names.into_iter().map(|name| (name.clone(), column(name))).collect()
+        };
+        let seeds = records.iter().map(|record| record.seed).collect();
+        Costs { seeds, costs: columns(|record| &record.costs), facts: columns(|record| &record.counts) }
+    }
+
+    /// Returns JSON with one line for each figure.
+    fn text(&self) -> String {
+        serde_json::to_string(self).expect("all keys are strings").replace("],", "],\n") + "\n"
+    }
+}
+
+fn shifts<'a>(before: &'a Columns, now: &'a Columns) -> Vec<Shift<'a>> {
+    let exceeds = |one: u64, other: u64| u128::from(one) * 100 > u128::from(other) * (100 + STEP_PERCENT);
+    let shift = |name: &'a String| {
+        let [before, now] = [before, now].map(|columns| columns.get(name).map_or(&[][..], Vec::as_slice));
+        let value = |column: &[u64], run: usize| column.get(run).copied().unwrap_or(0);
+        let pairs = || (0..before.len().max(now.len())).map(|run| (value(before, run), value(now, run)));
+        let rises = pairs().filter(|&(before, now)| exceeds(now, before)).count();
+        let falls = pairs().filter(|&(before, now)| exceeds(before, now)).count();
+        let is_clear = rises != falls && rises.abs_diff(falls).pow(2) >= DEVIATIONS.pow(2) * (rises + falls);
+        is_clear.then_some(Shift { name, rises, falls })
+    };
+    before.keys().chain(now.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(shift).collect()
+}
+
+fn tell<'a>(title: &str, shifts: impl Iterator<Item = &'a Shift<'a>>) {
+    for (at, Shift { name, rises, falls }) in shifts.enumerate() {
+        if at == 0 {
+            eprintln!("{title}");
+        }
+        eprintln!("  {name}: higher in {rises} runs, lower in {falls}");
+    }
+}
+
+/// Compares a sweep's costs with the baseline at `path`. Returns false if a cost has risen. Creates the baseline file if
+/// it does not exist.
+pub(super) fn compare(path: &Path, now: &Costs) -> Result<bool, String> {
+    let Some(before) = load::baseline::<Costs>(path, || now.text())? else { return Ok(true) };
+    if before.seeds != now.seeds {
+        return Err(format!(
+            "kvsim: {} covers other runs: use the same seeds or delete the file",
+            path.display()
+        ));
+    }
+    let (worse, better): (Vec<_>, Vec<_>) =
+        shifts(&before.costs, &now.costs).into_iter().partition(|shift| shift.rises > shift.falls);
+    tell("Costs that have risen:", worse.iter());
+    tell("Costs that have fallen:", better.iter());
+    tell("Facts whose frequency has changed:", shifts(&before.facts, &now.facts).iter());
+    match worse.is_empty() {
+        true => eprintln!("No cost has risen since {} was written.", path.display()),
+        false => eprintln!("If this is expected, delete {} and rerun the sweep.", path.display()),
+    }
+    Ok(worse.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Compares runs with a value of 100 with runs that have the given values, each repeated some number of times.
+    fn shift(now: &[(u64, usize)]) -> Option<(usize, usize)> {
+        let now: Vec<u64> = now.iter().flat_map(|&(value, runs)| std::vec![value; runs]).collect();
+        let [before, now] =
+            [std::vec![100; now.len()], now].map(|column| Columns::from([("syncs".into(), column)]));
+        shifts(&before, &now).first().map(|shift| (shift.rises, shift.falls))
+    }
+
+    #[test]
+    fn a_figure_has_shifted_only_if_one_direction_clearly_prevails() {
+        assert_eq!(shift(&[(106, 16), (100, 200)]), Some((16, 0)));
+        assert_eq!(shift(&[(106, 15), (100, 200)]), None, "too few runs");
+        assert_eq!(shift(&[(105, 200)]), None, "too small a change");
+        assert_eq!(shift(&[(1_000, 120), (90, 80)]), None, "could be chance");
+        assert_eq!(shift(&[(1_000, 60), (90, 140)]), Some((60, 140)));
+    }
+
+    #[test]
+    fn a_figure_that_one_sweep_lacks_counts_as_zero() {
+        let (none, some) = (Columns::new(), Columns::from([("hint frames".into(), std::vec![1; 20])]));
+        assert_eq!(shifts(&none, &some), [Shift { name: "hint frames", rises: 20, falls: 0 }]);
+        assert_eq!(shifts(&some, &none), [Shift { name: "hint frames", rises: 0, falls: 20 }]);
+    }
+}

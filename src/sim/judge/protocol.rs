@@ -1,0 +1,188 @@
+//! The protocol check: each node follows the rules on which the other nodes rely.
+//!
+//! A broken rule harms a client only if a fault strikes at just the right moment, and redundancy usually hides even
+//! that. This check does not wait for the coincidence. It compares what each node says with what is on the node's disk:
+//!
+//! - [`replies`]: a node has on disk whatever it acknowledges, shows or promises.
+//! - [`claims`]: a node's gossip tells the truth about its hints, and no node declares another down on its own.
+//! - [`floors`]: a sweep ends only if every replica has every older write, and no replica then forgets one.
+//!
+//! A node is exempt while its disk is damaged. All nodes are exempt once a second cluster has been founded, because
+//! dots and series then lose their meaning.
+
+pub mod claims;
+pub mod floors;
+pub mod replies;
+
+use std::format;
+
+use self::claims::Claims;
+use self::floors::Floors;
+use self::replies::Replies;
+use crate::base::bytes::Bytes;
+use crate::node::fact::Fact;
+use crate::node::message::Message;
+use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::ghost::Ghost;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::{self, Remains};
+use crate::sim::judge::stable::{Setback, StableStorage};
+use crate::sim::world::World;
+use crate::sim::world::face::Core;
+use crate::sim::world::observation::Observation;
+
+/// The check stops after this many findings. By then, the run has failed, and confirming each finding is slow.
+const FINDINGS_MAX: u8 = 8;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Protocol {
+    replies: Replies,
+    claims: Claims,
+    floors: Floors,
+    frames: u64,
+    broken: u8,
+    findings: Findings,
+}
+
+/// A running node with an undamaged disk, and what the judge knows about it.
+pub struct Subject<'a> {
+    world: &'a World,
+    ghost: &'a Ghost,
+    stable: &'a StableStorage,
+    host: usize,
+    node: &'a Core,
+}
+
+impl Protocol {
+    pub fn new(hosts: usize) -> Protocol {
+        let (floors, findings) = Default::default();
+        Protocol {
+            replies: Replies::new(hosts),
+            claims: Claims::new(hosts),
+            floors,
+            frames: 0,
+            broken: 0,
+            findings,
+        }
+    }
+
+    pub fn observe(
+        &mut self,
+        observation: &Observation,
+        world: &World,
+        ghost: &Ghost,
+        stable: &StableStorage,
+    ) {
+        if stable.is_stopped() || self.broken >= FINDINGS_MAX {
+            return;
+        }
+        let subject = |host| Subject::on(host, world, ghost, stable);
+        let finding = match *observation {
+            Observation::Sent { from, to, ref message, .. } => self.sent(from, to, message, subject(from)),
+            Observation::Started { host } => {
+                self.replies.started(host);
+                self.claims.begin_series(host, subject(host));
+                None
+            }
+            Observation::Reached { host, fact: Fact::SeriesBegun, .. } => {
+                self.claims.begin_series(host, subject(host));
+                None
+            }
+            Observation::Reached { host, fact: Fact::SweepEnded, .. } => {
+                subject(host).and_then(|subject| self.floors.raised(&subject))
+            }
+            Observation::Believes { host } => {
+                subject(host).and_then(|subject| self.claims.believes(&subject))
+            }
+            Observation::Adopted { host } => subject(host).and_then(|subject| replies::adopted(&subject)),
+            _ => None,
+        };
+        self.report(finding);
+    }
+
+    fn sent(
+        &mut self,
+        from: usize,
+        to: usize,
+        message: &Message,
+        sender: Option<Subject>,
+    ) -> Option<Finding> {
+        self.frames += 1;
+        if let Message::Gossip(gossip) | Message::Attested(gossip, _) = message {
+            self.claims.note_accusations(from, gossip);
+            return self.claims.check(gossip, &sender?);
+        }
+        self.replies.note_request(from, message);
+        self.replies.check(to, message, &sender?)
+    }
+
+    /// Checks a write that has left a key on `host` with a clock that does not cover the previous one.
+    pub fn set_back(
+        &mut self,
+        host: usize,
+        setback: &Setback,
+        world: &World,
+        ghost: &Ghost,
+        stable: &StableStorage,
+    ) {
+        self.report(
+            Subject::on(host, world, ghost, stable).and_then(|subject| floors::set_back(setback, &subject)),
+        );
+    }
+
+    fn report(&mut self, finding: Option<Finding>) {
+        if let Some(finding) = finding {
+            self.broken = self.broken.saturating_add(1);
+            self.findings.add(|| finding);
+        }
+    }
+
+    pub fn check(&self) -> Check {
+        let looked_at =
+            format!("{} frames and {} sweeps followed the rules", self.frames, self.floors.checked());
+        self.findings.clone().conclude("protocol", looked_at)
+    }
+}
+
+impl<'a> Subject<'a> {
+    /// Returns `None` if the node on `host` is down or exempt.
+    fn on(host: usize, world: &'a World, ghost: &'a Ghost, stable: &'a StableStorage) -> Option<Subject<'a>> {
+        let machine = &world.hosts()[host];
+        let node = machine.node.as_ref().filter(|_| !machine.harmed && !ghost.has_second_cluster())?;
+        Some(Subject { world, ghost, stable, host, node })
+    }
+
+    /// Returns whether the node is a replica of `key`. A node that no longer is one may have removed the key.
+    fn owns(&self, key: &[u8]) -> bool {
+        self.node.replicas(key).contains(&self.node.id())
+    }
+
+    /// Returns whether no fault and no table repair has ever taken data from the node's disk.
+    fn has_lost_nothing(&self) -> bool {
+        self.ghost.lives(self.host) == Some(1)
+    }
+
+    fn is_synced(&self) -> bool {
+        self.node.durable() == self.node.appended()
+    }
+
+    fn after_power_loss(&self) -> Option<Remains> {
+        remains::after_power_loss(&self.world.hosts()[self.host])
+    }
+
+    /// Opens the node's store with everything that the node has written to its files, whether synced or not.
+    fn after_kill(&self) -> Option<Remains> {
+        let host = &self.world.hosts()[self.host];
+        remains::after_kill(host, host.disk.clone())
+    }
+
+    /// Returns a finding about this node. `deed` continues a sentence that begins with the node's name.
+    fn finding(&self, kind: &'static str, key: Option<&Bytes>, deed: &str) -> Finding {
+        let (name, now) = (self.host + 1, self.world.now());
+        let text = format!("at {now}, n{name} {deed}");
+        Finding { key: key.cloned(), ..Finding::new(kind, text) }.on_host(self.host).at(now)
+    }
+}
+
+#[cfg(test)]
+mod tests;

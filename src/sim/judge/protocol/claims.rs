@@ -1,0 +1,127 @@
+//! [`Claims`]: checks what a node says in its gossip, and what it concludes from the gossip of others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::format;
+use std::vec::Vec;
+
+use super::Subject;
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::member::gossip::{Gossip, News};
+use crate::member::keepers::MANY;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::stable::StableHint;
+
+/// The number of a node's hints that the judge follows through a sweep.
+const FOLLOWED: usize = 16;
+/// A node must announce a hint within this many gossip rounds and heartbeats. Neither limit is enough on its own: a
+/// paused node misses rounds, and a change of status causes an extra heartbeat.
+const ROUNDS_MAX: u64 = 6;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Claims {
+    keepers: Vec<Keeper>,
+    /// The hosts that have ever accused each node.
+    accusers: BTreeMap<NodeId, BTreeSet<usize>>,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Keeper {
+    /// The last heartbeat that the judge has examined.
+    heartbeat: u64,
+    /// A hint whose target the node's gossip omits, with the heartbeat and the time at which it first did so.
+    unannounced: Option<(StableHint, u64, Instant)>,
+    /// The node's latest series, and some of the hints that it held when the series began.
+    owed: (u32, Vec<StableHint>),
+}
+
+impl Claims {
+    pub fn new(hosts: usize) -> Claims {
+        Claims { keepers: std::vec![Keeper::default(); hosts], accusers: BTreeMap::new() }
+    }
+
+    /// Records the hints that the node on `host` must deliver before its new series can be swept.
+    pub fn begin_series(&mut self, host: usize, node: Option<Subject>) {
+        let owed = node.map(|it| (it.node.series(), it.stable.each_hint(host).take(FOLLOWED).collect()));
+        self.keepers[host] = Keeper { owed: owed.unwrap_or_default(), ..Keeper::default() };
+    }
+
+    pub fn note_accusations(&mut self, from: usize, gossip: &Gossip) {
+        for accusation in &gossip.accusations {
+            self.accusers.entry(accusation.accused).or_default().insert(from);
+        }
+    }
+
+    /// Checks that a node does not consider a member down unless another node has accused that member.
+    pub fn believes(&self, node: &Subject) -> Option<Finding> {
+        let is_seconded = |accused: &NodeId| {
+            self.accusers.get(accused).is_some_and(|hosts| hosts.iter().any(|&host| host != node.host))
+        };
+        let accused = node.node.down().find(|accused| !is_seconded(accused))?;
+        // Without a third node, there can be no second observer.
+        let mut others = node.world.hosts().iter().map(|host| host.id());
+        others.find(|&other| ![accused, node.node.id()].contains(&other) && node.node.knows(other))?;
+        let deed = format!("declared {accused} down, although no other node had accused it");
+        Some(node.finding("convicted-alone", None, &deed).on([accused]))
+    }
+
+    /// Checks a node's description of itself. While the node has unsynced writes, its disk may still hold hints that it
+    /// has deleted, so the check waits.
+    pub fn check(&mut self, gossip: &Gossip, node: &Subject) -> Option<Finding> {
+        let keeper = &mut self.keepers[node.host];
+        if !node.is_synced()
+            || core::mem::replace(&mut keeper.heartbeat, gossip.sender.heartbeat) == gossip.sender.heartbeat
+        {
+            return None;
+        }
+        keeper.check_delivered(&gossip.sender, node).or_else(|| keeper.check_announced(&gossip.sender, node))
+    }
+}
+
+impl Keeper {
+    fn check_delivered(&mut self, news: &News, node: &Subject) -> Option<Finding> {
+        let (series, owed) = &mut self.owed;
+        if news.standing.sweep.delivered < *series {
+            return None;
+        }
+        let StableHint { target, key, .. } =
+            core::mem::take(owed).into_iter().find(|hint| is_held(hint, node))?;
+        let deed = format!(
+            "reported its hints from before series {series} as delivered, but one for {target} and {key:?} remains"
+        );
+        Some(node.finding("hint-not-delivered", Some(&key), &deed))
+    }
+
+    fn check_announced(&mut self, news: &News, node: &Subject) -> Option<Finding> {
+        let is_announced = |target| news.keeps_for.contains(&target) || news.keeps_for.contains(&MANY);
+        let now = node.world.now();
+        self.unannounced
+            .take_if(|(hint, ..)| is_announced(hint.target) || !node.stable.has_unchanged(node.host, hint));
+        let Some((hint, heartbeat, since)) = &self.unannounced else {
+            let hint = node.stable.first_hint_unless(node.host, is_announced);
+            self.unannounced = hint.map(|hint| (hint, news.heartbeat, now));
+            return None;
+        };
+        let round = node.world.hosts()[node.host].config().gossip_every;
+        if news.heartbeat < heartbeat + ROUNDS_MAX || now.since(*since) < round.saturating_mul(ROUNDS_MAX) {
+            return None;
+        }
+        let (hint, since) = (hint.clone(), *since);
+        self.unannounced = None;
+        // Read errors can hide a hint from the node itself.
+        let StableHint { target, key, .. } =
+            Some(&hint).filter(|hint| node.node.keeps_hint(&hint.key) && is_held(hint, node))?;
+        let deed = format!(
+            "still had not announced that it keeps hints for {target}, although it has had one since {since}"
+        );
+        Some(node.finding("hint-not-announced", Some(key), &deed))
+    }
+}
+
+/// Returns whether the node's disk still holds the very same hint. A table repair may have dropped it without a trace in
+/// the log.
+fn is_held(hint: &StableHint, node: &Subject) -> bool {
+    node.stable.has_unchanged(node.host, hint)
+        && node.after_kill().is_some_and(|mut store| !store.load_hints(&hint.key, &[hint.target]).is_empty())
+}

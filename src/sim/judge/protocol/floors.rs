@@ -1,0 +1,92 @@
+//! [`Floors`]: checks that a floor tells the truth, and that no replica forgets a write.
+//!
+//! A floor claims that every replica has every older write. If one of them lacks such a write, the floor makes the write
+//! look deleted. Clients notice only if they read the key before they write to it again.
+
+use std::collections::BTreeMap;
+use std::format;
+
+use super::Subject;
+use crate::causal::clock::Clock;
+use crate::causal::dot::Dot;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::Remains;
+use crate::sim::judge::stable::Setback;
+use crate::sim::world::host::host_of;
+use crate::sim::world::operation::{End, Operation};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Floors {
+    /// The highest floor that any node has raised.
+    highest: u32,
+    checked: u64,
+}
+
+impl Floors {
+    /// Returns the number of sweeps that have been checked.
+    pub fn checked(&self) -> u64 {
+        self.checked
+    }
+
+    /// Checks the writes below a floor that `first` has just raised, unless another node has raised it already. No
+    /// replica can have removed their tombstones yet.
+    pub fn raised(&mut self, first: &Subject) -> Option<Finding> {
+        let Subject { world, ghost, stable, node, .. } = *first;
+        let swept = self.highest..node.floor();
+        self.highest = self.highest.max(swept.end);
+        if swept.is_empty() || !ghost.is_quiet() || world.scenario().may_force() {
+            return None;
+        }
+        self.checked += 1;
+        let mut stores: BTreeMap<usize, Option<Remains>> = BTreeMap::new();
+        let mut lacks = |replica: &Subject, write: &Operation, dot: Dot| {
+            if stable
+                .clock(replica.host, &write.key)
+                .is_some_and(|clock| !clock.is_empty() && clock.covers(dot))
+            {
+                return false;
+            }
+            let store = stores.entry(replica.host).or_insert_with(|| replica.after_kill());
+            let held = store.as_mut().and_then(|store| store.load(&write.key));
+            held.is_some_and(|held| held.is_empty() || !held.clock().covers(dot))
+        };
+        for write in world.history().iter().filter(|write| !write.is_strong) {
+            let End::Written { dot, durable, hints, .. } = write.result else { continue };
+            if !swept.contains(&dot.series()) || durable + hints == 0 || ghost.is_abandoned(write) {
+                continue;
+            }
+            let hosts = node.replicas(&write.key).iter().filter_map(|&replica| host_of(replica));
+            let mut replicas = hosts.filter_map(|host| Subject::on(host, world, ghost, stable));
+            // A node with other layouts may have removed the key, and a table repair may have destroyed it.
+            let is_bound = |it: &Subject| it.node.placement() == node.placement() && it.has_lost_nothing();
+            if let Some(replica) = replicas.find(|replica| is_bound(replica) && lacks(replica, write, dot)) {
+                let deed = format!(
+                    "raised its floor to {}, but n{} lacks the older write {write}",
+                    swept.end,
+                    replica.host + 1
+                );
+                return Some(
+                    first.finding("floor-too-high", Some(&write.key), &deed).on_host(replica.host).by(write),
+                );
+            }
+        }
+        None
+    }
+}
+
+/// Checks a write after which a key's clock no longer covers all that it used to cover on this disk. Such a replica
+/// would accept deleted values again.
+pub fn set_back(Setback { key, before, after, was_removed }: &Setback, node: &Subject) -> Option<Finding> {
+    let is_strong = node.node.placement().is_none_or(|placement| placement.is_strong(key));
+    if is_strong || !node.has_lost_nothing() {
+        return None;
+    }
+    // Of a key that it has removed, a node remembers only what its floor covers.
+    let floor = Clock::of_floor(node.node.floor_of(key));
+    let remembered =
+        before.entries().iter().chain(before.cloud()).filter(|&&dot| !was_removed || floor.covers(dot));
+    let dot = remembered.copied().find(|&dot| !after.covers(dot))?;
+    let deed = format!("stored {key:?} with the clock {after}, which no longer covers the write {dot}");
+    Some(node.finding("clock-set-back", Some(key), &deed))
+}

@@ -1,0 +1,235 @@
+//! Each test lets a correct cluster run, and then attributes a false message to one of its nodes.
+
+use std::boxed::Box;
+use std::sync::Arc;
+use std::vec::Vec;
+
+use super::*;
+use crate::base::id::{NodeId, OpId};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::causal::ballot::RegisterBallot;
+use crate::causal::clock::Clock;
+use crate::causal::dot::{Actor, Write};
+use crate::causal::siblings::Siblings;
+use crate::member::gossip::Gossip;
+use crate::node::message::Held;
+use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+use crate::quorum::write::Ack;
+use crate::sim::drive::simulation::Simulation;
+use crate::sim::scenario::Scenario;
+use crate::sim::world::operation::End;
+
+const SMALL: &str = include_str!("../../../../tests/sim/small.toml");
+const OP: OpId = OpId(7);
+
+fn at(millis: u64) -> Instant {
+    Instant::ZERO + Duration::from_millis(millis)
+}
+
+fn simulation(text: &str, until: Instant) -> Simulation {
+    let scenario = Scenario::read(text, "small").expect("a valid scenario");
+    let mut simulation = Simulation::new(Arc::new(scenario), 7);
+    simulation.run_until(until);
+    simulation
+}
+
+fn node(simulation: &Simulation, host: usize) -> &Core {
+    simulation.world.hosts()[host].node.as_ref().expect("the node is running")
+}
+
+fn run_to(simulation: &mut Simulation, is_reached: impl Fn(&Simulation) -> bool) {
+    while !is_reached(simulation) {
+        simulation.step().expect("an event is pending");
+        assert!(simulation.world.now() < at(20_000), "the state never occurred");
+    }
+}
+
+/// Returns a simulation in which n1 has, or does not have, unsynced writes, and a key that n1 has on disk.
+fn with_key(is_synced: bool) -> (Simulation, Bytes) {
+    let mut simulation = simulation(SMALL, at(3_000));
+    run_to(&mut simulation, |it| (node(it, 0).durable() == node(it, 0).appended()) == is_synced);
+    let mut keys = simulation.world.history().iter().map(|operation| operation.key.clone());
+    let key = keys.find(|key| simulation.judge.stable.clock(0, key).is_some_and(|clock| !clock.is_empty()));
+    (simulation, key.expect("n1 has logged a write"))
+}
+
+fn stored(simulation: &Simulation, key: &Bytes) -> Arc<Siblings> {
+    Arc::new(node(simulation, 0).reader(&simulation.world.hosts()[0].disk).read(key).expect("an intact disk"))
+}
+
+/// Returns a write that no node has.
+fn unknown() -> Arc<Siblings> {
+    let (mut siblings, actor) = (Siblings::default(), Actor::of_life(NodeId(99), 1));
+    siblings.put(Write { actor, above: 0, stamp: WallTime(0), id: None }, None, Some("v".into()));
+    Arc::new(siblings)
+}
+
+fn observe(protocol: &mut Protocol, Simulation { world, judge }: &Simulation, observation: &Observation) {
+    protocol.observe(observation, world, &judge.ghost, &judge.stable);
+}
+
+fn kinds(protocol: &Protocol) -> Vec<&'static str> {
+    protocol.check().findings.iter().map(|finding| finding.kind).collect()
+}
+
+fn judged(simulation: &Simulation, observations: &[Observation]) -> Vec<&'static str> {
+    let mut protocol = Protocol::new(5);
+    observations.iter().for_each(|observation| observe(&mut protocol, simulation, observation));
+    kinds(&protocol)
+}
+
+/// Judges the `reply` of the node on `host` to a `request` from n3.
+fn replied(simulation: &Simulation, host: usize, request: Message, reply: Message) -> Vec<&'static str> {
+    let sent = |from, to, message| Observation::Sent { from, to, message, bytes: 0 };
+    judged(simulation, &[sent(2, host, request), sent(host, 2, reply)])
+}
+
+fn fetch(key: &Bytes) -> Message {
+    Message::Fetch { op: OP, key: key.clone(), digest: false }
+}
+
+#[test]
+fn a_correct_cluster_follows_the_rules() {
+    let check = simulation(SMALL, at(10_000)).judge.protocol().check();
+    assert!(check.ok && !check.detail.starts_with("0 "), "{check:?}");
+}
+
+#[test]
+fn only_a_write_that_is_on_disk_may_be_acknowledged_as_durable() {
+    let (simulation, key) = with_key(true);
+    let judge = |siblings, ack| {
+        let store = Message::Store { op: OP, key: key.clone(), siblings, early: true };
+        replied(&simulation, 0, store, Message::Stored { op: OP, ack: Some(ack), beside: None })
+    };
+    assert_eq!(judge(unknown(), Ack::OnDisk), ["acknowledged-too-early"]);
+    assert!(judge(unknown(), Ack::InMemory).is_empty());
+    assert!(judge(stored(&simulation, &key), Ack::OnDisk).is_empty());
+}
+
+#[test]
+fn a_replica_shows_what_is_on_its_disk_and_nothing_else() {
+    let judge = |(simulation, key): (Simulation, Bytes), shown| {
+        replied(&simulation, 0, fetch(&key), Message::Fetched { op: OP, held: Held::Siblings(shown) })
+    };
+    assert_eq!(judge(with_key(false), unknown()), ["shown-too-early"]);
+    assert_eq!(judge(with_key(true), Arc::default()), ["data-denied"]);
+}
+
+#[test]
+fn a_promise_must_be_on_disk() {
+    let (simulation, key) = with_key(true);
+    let ask = Box::new(RegisterAsk::Promise(RegisterBallot::default().next()));
+    let answer = Box::new(RegisterAnswer::Holds { state: Arc::default(), is_vote: true });
+    let (request, reply) = (Message::Register { op: OP, key, ask }, Message::Registered { op: OP, answer });
+    assert_eq!(replied(&simulation, 0, request, reply), ["promised-too-early"]);
+}
+
+#[test]
+fn a_layout_must_be_on_disk_before_a_node_uses_it() {
+    let (mut formed, adopted) = (simulation(SMALL, at(3_000)), [Observation::Adopted { host: 0 }]);
+    assert!(judged(&formed, &adopted).is_empty());
+    formed.world.host_mut(0).disk = simulation(SMALL, at(11)).world.hosts()[0].disk.clone();
+    assert_eq!(judged(&formed, &adopted), ["layout-not-on-disk"]);
+}
+
+/// Returns a simulation in which n1 is cut off from n4 and n5, keeps hints for them, and has nothing to sync.
+fn with_hints() -> Simulation {
+    let text = SMALL
+        .replace("for = \"3s\"", "for = \"6s\"")
+        .replace("start = \"2s\"", "start = \"2s\"\nstop = \"6s\"");
+    let mut simulation = simulation(&text, at(7_500));
+    run_to(&mut simulation, |it| node(it, 0).durable() == node(it, 0).appended());
+    assert!(node(&simulation, 0).hints() > 0);
+    simulation
+}
+
+/// Runs the simulation until n1 gossips with nothing to sync, and returns the gossip with the given change.
+fn gossip(simulation: &mut Simulation, change: impl Fn(&mut Gossip)) -> Observation {
+    loop {
+        simulation.step().expect("an event is pending");
+        for observation in simulation.world.observations() {
+            if let Observation::Sent {
+                from: 0,
+                message: Message::Gossip(gossip) | Message::Attested(gossip, _),
+                ..
+            } = observation
+                && node(simulation, 0).durable() == node(simulation, 0).appended()
+            {
+                let mut gossip = gossip.clone();
+                change(&mut gossip);
+                return Observation::Sent { from: 0, to: 2, message: Message::Gossip(gossip), bytes: 0 };
+            }
+        }
+    }
+}
+
+#[test]
+fn a_node_must_not_deny_its_hints() {
+    let simulation = with_hints();
+    let key = simulation.judge.stable.each_hint(0).next().expect("a hint").key;
+    let reply = Message::Fetched { op: OP, held: Held::Hints(Arc::default()) };
+    assert_eq!(replied(&simulation, 0, fetch(&key), reply), ["hint-denied"]);
+}
+
+#[test]
+fn a_node_must_announce_its_hints_within_a_few_rounds() {
+    let (mut simulation, mut protocol) = (with_hints(), Protocol::new(5));
+    for (until, expected) in [(8_500, &[][..]), (9_950, &["hint-not-announced"])] {
+        while simulation.world.now() < at(until) {
+            let silent = gossip(&mut simulation, |gossip| gossip.sender.keeps_for.clear());
+            observe(&mut protocol, &simulation, &silent);
+        }
+        assert_eq!(kinds(&protocol), expected);
+    }
+}
+
+#[test]
+fn a_node_must_not_report_a_remaining_hint_as_delivered() {
+    let mut simulation = with_hints();
+    let honest = gossip(&mut simulation, |_| ());
+    assert!(judged(&simulation, &[Observation::Started { host: 0 }, honest]).is_empty());
+    let hasty = gossip(&mut simulation, |gossip| gossip.sender.standing.sweep.delivered = u32::MAX);
+    assert_eq!(judged(&simulation, &[Observation::Started { host: 0 }, hasty]), ["hint-not-delivered"]);
+}
+
+#[test]
+fn a_conviction_needs_an_accusation_by_another_node() {
+    let (simulation, believes) = (with_hints(), Observation::Believes { host: 0 });
+    let mut informed = simulation.judge.protocol().clone();
+    observe(&mut informed, &simulation, &believes);
+    assert!(informed.check().ok);
+    assert_eq!(judged(&simulation, &[believes]), ["convicted-alone"]);
+}
+
+#[test]
+fn every_replica_must_have_the_writes_below_a_new_floor() {
+    let text = "[cluster]\nnodes = 3\nsweep_every = '1s'\ngossip_every = '100ms'\nexchange_every = '200ms'\n\
+        [run]\nduration = '20s'\n[clients]\ncount = 2\nkeys = 9\nstart = '1s'\nstop = '2s'";
+    let mut simulation = simulation(text, at(1_500));
+    let floor =
+        |it: &Simulation| (0..3).map(|host| (node(it, host).floor(), host)).max().expect("three nodes");
+    let first =
+        simulation.world.history().iter().find(|write| write.dot().is_some()).expect("a write").clone();
+    run_to(&mut simulation, |it| first.dot().is_some_and(|dot| dot.series() < floor(it).0));
+    let raised = [Observation::Reached { host: floor(&simulation).1, fact: Fact::SweepEnded, before: 0 }];
+    assert!(judged(&simulation, &raised).is_empty());
+
+    let mut missed = first.clone();
+    let End::Written { dot, .. } = &mut missed.result else { unreachable!("the write has a dot") };
+    dot.counter += 1_000;
+    Arc::make_mut(&mut simulation.world.history).push(missed);
+    assert_eq!(judged(&simulation, &raised), ["floor-too-high"]);
+}
+
+#[test]
+fn a_clock_may_go_back_only_if_its_key_was_removed_without_a_floor() {
+    let (Simulation { world, judge }, key) = with_key(true);
+    let judged = |was_removed| {
+        let (before, after, mut protocol) = (unknown().clock().clone(), Clock::EMPTY, Protocol::new(5));
+        let setback = Setback { key: key.clone(), before, after, was_removed };
+        protocol.set_back(0, &setback, &world, &judge.ghost, &judge.stable);
+        kinds(&protocol)
+    };
+    assert_eq!(judged(false), ["clock-set-back"]);
+    assert!(judged(true).is_empty());
+}
