@@ -1,5 +1,6 @@
 //! `kvsim`: the simulator's commands. Most commands have their own module.
 
+mod certificate;
 mod check;
 mod ci;
 mod coverage;

@@ -17,7 +17,7 @@
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
-//!   scenario's expectations, and so does the [`cost`] of its layout changes.
+//!   scenario's expectations, and so does the [`cost`] of its layout changes. [`figures`] checks percentiles.
 
 pub mod abandoned;
 pub mod adoptions;
@@ -30,6 +30,7 @@ pub mod check;
 pub mod cost;
 pub mod decisions;
 pub mod expect;
+pub mod figures;
 pub mod footprint;
 pub mod forwards;
 pub mod ghost;

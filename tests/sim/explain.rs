@@ -389,6 +389,32 @@ fn the_nearest_passing_run_does_not_merely_hide_the_failure() {
     );
 }
 
+/// Any read is too slow for this limit, so the only way to avoid the failure is to prevent the read.
+#[test]
+fn an_explanation_admits_that_a_change_may_only_hide_the_failure() {
+    let folder = Folder::new("explain-hides");
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster.nodes = 1\nrun.duration = '2s'\nexpect.latency.get.max = '1us'\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]";
+    fs::write(&path, scenario).expect("a file");
+    let path = path.to_str().expect("valid UTF-8");
+    let nearest = &json(&kvsim(["explain", path, "--seed", "1", "--json"]))["nearest"];
+    assert_eq!(nearest["hides"], true, "{nearest}");
+    assert!(text(&nearest["text"]).contains("may only hide the failure"), "{nearest}");
+}
+
+#[test]
+fn a_reply_names_the_key_of_its_own_request() {
+    let folder = Folder::new("explain-keys");
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster.nodes = 2\nrun.duration = '2s'\nexpect.at_most.write_acknowledged = 1\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'put', key = 'k0', value = 'A', node = 'n1' },\n\
+        { at = '1s', client = 1, op = 'put', key = 'k1', value = 'B', node = 'n1' }]";
+    fs::write(&path, scenario).expect("a file");
+    let told = out(&kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1"]));
+    assert!(told.contains("k0: stored on disk") && told.contains("k1: stored on disk"), "{told}");
+}
+
 #[test]
 fn an_explanation_fits_into_a_narrow_terminal() {
     let output =

@@ -17,6 +17,7 @@ mod scenarios;
 mod schema;
 mod second_opinion;
 mod shrink;
+mod shrink_limits;
 mod sweeps;
 mod twins;
 mod worlds;

@@ -56,19 +56,6 @@ fn the_run_command_shrinks_a_failure_to_a_plan_with_explicit_timing() {
 }
 
 #[test]
-fn a_missed_deadline_is_not_shrunk_to_a_run_in_which_nothing_happens() {
-    let folder = Folder::new("deadline");
-    let text = "[cluster]\nnodes = 1\n[run]\nduration = '1s'\n[clients]\ncount = 1\nkeys = 1\n\
-                [expect]\nby = { tombstone_removed = '1s' }\n";
-    fs::write(folder.0.join("late.toml"), text).expect("a file");
-    let output =
-        command(["shrink", "late.toml", "--seed", "1"]).current_dir(&folder.0).output().expect("it starts");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(error.contains("a `deadline` failure cannot be shrunk"), "{error}");
-    assert!(error.contains("kvsim explain late.toml --seed 1"), "{error}");
-}
-
-#[test]
 fn a_run_that_passes_cannot_be_shrunk() {
     let output = command(["shrink", LIGHT, "--seed", "42"]).output().expect("it starts");
     let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -78,7 +65,7 @@ fn a_run_that_passes_cannot_be_shrunk() {
 }
 
 /// Shrinks a scenario with seed 1. Returns the result and the text of the saved file.
-fn shrunk(folder: &Folder, scenario: &str, time: &str) -> (Value, String) {
+pub fn shrunk(folder: &Folder, scenario: &str, time: &str) -> (Value, String) {
     fs::write(folder.0.join("large.toml"), scenario).expect("a file");
     let arguments = [
         "shrink",

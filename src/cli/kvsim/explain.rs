@@ -62,8 +62,8 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     })?;
     let loaded = loaded.for_seed(seed)?.into_owned();
     let (ended, setting) = timed(&loaded, seed);
-    let is_plan = loaded.scenario.clients.iter().all(|group| group.script.is_listed());
-    let can_shrink = Failure::all(&ended).first().is_some_and(|(failure, _)| failure.can_be_listed());
+    let is_plan = listing::is_plan(&loaded.scenario);
+    let can_shrink = Failure::all(&ended).first().is_some_and(|(failure, _)| failure.can_be_shrunk());
     if !can_shrink || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         return Ok((ended, setting, None));
     }

@@ -13,6 +13,7 @@ use std::{format, thread};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
+use super::certificate::certificate;
 use super::load::{self, Loaded};
 use super::parallel::{jobs, quietly};
 use super::record::Record;
@@ -25,8 +26,8 @@ use crate::sim::scenario::Scenario;
 use crate::sim::shrink::attempt::{Runner, Seen, Tried};
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
-use crate::sim::shrink::plan::{Plan, REMOVABLE};
-use crate::sim::shrink::shrinker::{Shrinker, TimeUp};
+use crate::sim::shrink::plan::Plan;
+use crate::sim::shrink::shrinker::Shrinker;
 
 /// The maximum number of operations and faults listed in a saved file's header comment.
 const TOLD: usize = 60;
@@ -68,6 +69,9 @@ pub(super) struct Shrunk {
     runs: u64,
     /// Whether the search has shown that removing any single part of the smallest run makes the failure disappear.
     pub minimal: bool,
+    /// Whether the smallest run generates operations instead of listing them all. If so, the parts that the search has
+    /// tried to remove are client groups and shares of their load.
+    generated: bool,
     /// Whether the search found no smaller run, so that the saved file is the original scenario.
     pub original: bool,
     /// Other failures encountered during the search, with their counts.
@@ -107,7 +111,7 @@ fn target(loaded: &Loaded, ended: &Ended) -> Result<Failure, String> {
             load::quoted(&loaded.path)
         ));
     };
-    if !failure.can_be_listed() {
+    if !failure.can_be_shrunk() {
         return Err(format!(
             "kvsim: a `{}` failure cannot be shrunk: with fewer requests, even a correct store would miss this \
              expectation. Explain the whole run instead:\n\n    {}",
@@ -139,14 +143,18 @@ fn search_with(
     };
     let bar = progress_bar();
     let tell = |plan: &Plan, runs: u64| {
-        let (operations, faults) = (plan.operations(), plan.faults().len());
+        let operations = if plan.is_generated() { "generated".into() } else { plan.operations().to_string() };
+        let faults = plan.faults().len();
         bar.set_message(format!("operations: {operations}, faults: {faults}, after {runs} runs"));
     };
     let mut shrinker = Shrinker::new((failure, seen), runner, &search, &tell);
     let (listed, begun, minimal) = quietly(|| {
         let listed = listing::of(&loaded.scenario, &loaded.text, ended, &shrinker.failure);
-        let begun = shrinker.begin(&listed);
-        let minimal = matches!(begun, Ok(true)) && shrinker.shrink().is_ok();
+        let is_limit = shrinker.failure.is_over_limit();
+        let generated =
+            is_limit.then(|| listing::generated(&loaded.scenario, &loaded.text, &listed)).flatten();
+        let begun = shrinker.begin(&listed, generated.as_ref());
+        let minimal = matches!(begun, Ok(true)) && shrinker.shrink(generated.as_ref()).is_ok();
         (listed, begun, minimal)
     });
     bar.finish_and_clear();
@@ -155,22 +163,24 @@ fn search_with(
         true => (&listed, listing::unlisted(&loaded.text, &ended.world)),
         false => (&shrinker.best, shrinker.best.text()),
     };
-    let certificate = certificate(&shrinker.failure, begun, minimal);
+    let certificate = certificate(&shrinker, begun, minimal);
     let title = format!("The smallest run found that fails like `{from}` ({}).", shrinker.failure);
     let small = save(runner, &path, text, [&title, &certificate])?;
     let Failure { verdict, check, kind, .. } = shrinker.failure.clone();
-    let operations = ended.world.history().len();
+    let generated = best.is_generated();
+    let left = if original || generated { small.world.history().len() } else { best.operations() };
     let shrunk = Shrunk {
         from,
         verdict: verdict.name(),
         check,
         kind,
-        operations: [operations, if original { operations } else { best.operations() }],
+        operations: [ended.world.history().len(), left],
         faults: [listed.faults().len(), best.faults().len()],
         events: [ended.world.events(), small.world.events()],
         choices: small.world.scenario().timing.choices().map(|choices| choices.len()),
         runs: shrinker.runs,
         minimal,
+        generated,
         original,
         met: shrinker.met.iter().map(|(failure, count)| (failure.to_string(), *count)).collect(),
         saved: path,
@@ -195,36 +205,6 @@ fn save(runner: Runner, path: &Path, text: String, [title, certificate]: [&str; 
     let loaded = Loaded { text: format!("{comment}\n{}", loaded.text), ..loaded };
     save::write(path, &loaded, &Record::new(&loaded, &ended))?;
     Ok(ended)
-}
-
-/// States exactly what the search has shown. `begun` is the result of [`Shrinker::begin`].
-fn certificate(failure: &Failure, begun: Result<bool, TimeUp>, minimal: bool) -> String {
-    const PARTS: &str =
-        "1-minimal: the failure disappears if any single operation, fault or timing entry is removed";
-    match begun {
-        Err(TimeUp) => {
-            "Not 1-minimal: the best so far is the original run, because no smaller run was found within \
-                        the time limit. Allow more with --time."
-                .into()
-        }
-        Ok(false) => {
-            "Not 1-minimal: this is the original run, because it no longer fails in the same way once its \
-                      operations and faults are listed."
-                .into()
-        }
-        Ok(true) if !minimal => {
-            "Not 1-minimal: this is the best so far, the smallest run found within the time limit.".into()
-        }
-        Ok(true) if failure.is_over_limit() => format!(
-            "{PARTS}. The settings were not minimised. The limit in [expect] was chosen for the whole run, so even a \
-             correct store may exceed it in this plan."
-        ),
-        Ok(true) => format!(
-            "{PARTS}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
-             not minimised.",
-            REMOVABLE.join("], [")
-        ),
-    }
 }
 
 fn text(shrunk: &Shrunk) -> String {

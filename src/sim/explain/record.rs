@@ -16,6 +16,7 @@ use crate::base::id::OpId;
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
+use crate::node::message::Message;
 use crate::node::timer::Timer;
 use crate::node::wire;
 use crate::sim::explain::files;
@@ -78,6 +79,9 @@ pub struct Row {
     pub from: Option<Lane>,
     pub to: Option<Lane>,
     pub what: String,
+    /// The key of a frame or a response that concerns a single key. A reply has the key of its request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// The effects of this event on the nodes' data for the key, such as `n2 has 1`.
     pub changes: Vec<String>,
     /// The facts that nodes reported as a result of this event.
@@ -130,6 +134,7 @@ impl Row {
             from,
             to,
             what,
+            key: None,
             changes,
             facts,
             concerns_key: true,
@@ -161,6 +166,8 @@ pub struct Recorder {
     unsynced: BTreeSet<usize>,
     /// The operations that involve the key, each with its node. Nodes are numbered as in [`Lane`].
     operations: BTreeSet<(u32, OpId)>,
+    /// The key of each operation between nodes. Replies do not repeat it.
+    keys: BTreeMap<(u32, OpId), Bytes>,
     /// For each fault that has had to wait for its trigger, the event in which it last attempted to strike.
     attempts: BTreeMap<usize, u64>,
     /// How many times each fact had occurred before the last event.
@@ -395,7 +402,8 @@ impl Recorder {
                 let (from, to) = (Some(Lane::Node(operation.node)), Some(Lane::Client(*client)));
                 let what = outcome.as_deref().map_or("connection refused".into(), words::ended);
                 let concerns_key = self.key.as_ref() == Some(&operation.key);
-                Some(Row { from, to, concerns_key, ..row(Kind::Response, what) })
+                let key = Some(operation.key.escape_ascii().to_string());
+                Some(Row { from, to, key, concerns_key, ..row(Kind::Response, what) })
             }
             Event::Strike { index } if !can_strike(world, *index) => None,
             Event::Fault { index } | Event::Strike { index } | Event::Heal { index } => {
@@ -444,12 +452,26 @@ impl Recorder {
             }
             Err(error) => (error.to_string(), false, false),
         };
+        let key = decoded.as_ref().ok().and_then(|(_, message)| self.key_of(message, (from, to)));
         let (from, to) = (Some(Lane::Node(from)), Some(Lane::Node(to)));
         let row = Row::new(event, at, Kind::Frame, what);
         let about_key = decoded.as_ref().ok().zip(self.key.as_ref()).filter(|_| concerns_key);
         let carried = about_key.and_then(|((_, message), key)| words::payload(message, key));
         let carried = carried.map(words::dots).unwrap_or_default();
-        Row { from, to, concerns_key, carries_data, carried, is_routine, is_chance, ..row }
+        Row { from, to, key, concerns_key, carries_data, carried, is_routine, is_chance, ..row }
+    }
+
+    /// Returns the key of a single-key message or of the request that a message answers.
+    fn key_of(&mut self, message: &Message, (from, to): (u32, u32)) -> Option<String> {
+        let key = match words::operation(message) {
+            Some((op, is_response)) if !matches!(message, Message::List { .. } | Message::Listed { .. }) => {
+                let id = (if is_response { to } else { from }, op);
+                self.keys.extend(words::key(message).map(|key| (id, key.clone())));
+                self.keys.get(&id)
+            }
+            _ => words::key(message),
+        };
+        key.map(|key| key.escape_ascii().to_string())
     }
 }
 

@@ -19,8 +19,7 @@ use crate::sim::judge::changes::{Changes, Traffic};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::guarantee;
 use crate::sim::judge::check::judgement::Held;
-use crate::sim::judge::check::staleness::{self, Missed};
-use crate::sim::report::percentiles::Percentiles;
+use crate::sim::judge::figures::Figures;
 use crate::sim::report::stats::{self, SlowestSecond};
 use crate::sim::report::story;
 use crate::sim::scenario::expectation::{Availability, Expect, Limits, Served};
@@ -31,29 +30,8 @@ use crate::sim::world::operation::{Class, End, Operation};
 /// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
 pub const NOT_MEASURED: &str = "not-measured";
 
-/// Adds a finding for each percentile that exceeds its limit. If limits are set but nothing was measured (`found` is
-/// `None`), adds a single finding. `worst` is the operation with the highest figure.
-fn hold(
-    limits: &Limits,
-    what: &str,
-    (found, worst): (Option<Percentiles>, Option<&Operation>),
-    show: fn(u64) -> String,
-    findings: &mut Findings,
-) {
-    let Limits { p50, p90, p99, p999, max } = *limits;
-    let limits = [p50, p90, p99, p999, max];
-    let Some(found) = found else {
-        if limits != [None; 5] {
-            findings.add(|| Finding::new(NOT_MEASURED, format!("no {what} was measured")));
-        }
-        return;
-    };
-    for ((name, found), limit) in found.named().into_iter().zip(limits) {
-        if let Some(limit) = limit.filter(|limit| found > *limit) {
-            let text = || format!("{what}: {name} is {}, above {}", show(found), show(limit));
-            findings.add(|| worst.into_iter().fold(Finding::new("above-limit", text()), Finding::by));
-        }
-    }
+fn nanos(nanos: u64) -> String {
+    Duration(nanos).to_string()
 }
 
 fn last_read(expect: &Expect, history: &[Operation]) -> Check {
@@ -79,7 +57,6 @@ fn last_read(expect: &Expect, history: &[Operation]) -> Check {
 /// Checks the promises that can be judged from the history alone.
 pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> Vec<Check> {
     let mut checks = Vec::new();
-    let nanos = |nanos| Duration(nanos).to_string();
     if let Some(limit) = expect.availability {
         checks.push(available(limit, history));
     }
@@ -89,24 +66,21 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
     if !expect.latency.is_empty() {
         let mut findings = Findings::default();
         for (kind, limits) in &expect.latency {
-            let measured = history.iter().filter(|one| one.kind == *kind && one.class() == Class::Ok);
-            let slowest = measured.clone().max_by_key(|one| one.end.map(|end| end.since(one.due)));
-            let found = (stats::latency(measured), slowest);
-            hold(limits, &format!("{} latency", kind.name()), found, nanos, &mut findings);
+            let figures = Figures::latencies(history.iter().filter(|one| one.kind == *kind));
+            figures.hold(limits, &format!("{} latency", kind.name()), nanos, &mut findings);
         }
         checks.push(findings.conclude("latency", "all within the limits".into()));
     }
     if expect.stale_versions != Limits::default() || expect.stale_time != Limits::default() {
-        let (missed, mut findings) = (staleness::by_read(cluster, history), Findings::default());
-        let of = |value: fn(&Missed) -> u64| {
-            let stalest = missed.iter().max_by_key(|(_, missed)| value(missed)).map(|(read, _)| *read);
-            (Percentiles::of(missed.iter().map(|(_, missed)| value(missed))), stalest)
-        };
-        let (versions, time) = (of(|missed| missed.versions), of(|missed| missed.since.0));
-        let count = |count: u64| count.to_string();
-        hold(&expect.stale_versions, "staleness in versions", versions, count, &mut findings);
-        hold(&expect.stale_time, "staleness in time", time, nanos, &mut findings);
-        checks.push(findings.conclude("staleness", format!("{} reads as fresh as expected", missed.len())));
+        let ([versions, time], mut findings) = (Figures::staleness(cluster, history), Findings::default());
+        versions.hold(
+            &expect.stale_versions,
+            "staleness in versions",
+            |count| count.to_string(),
+            &mut findings,
+        );
+        time.hold(&expect.stale_time, "staleness in time", nanos, &mut findings);
+        checks.push(findings.conclude("staleness", format!("{} reads as fresh as expected", time.count())));
     }
     checks.extend(expect.holds.iter().map(|&guarantee| {
         let judged = guarantee::judge(guarantee, cluster, history);
@@ -120,24 +94,29 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
 pub fn costs(expect: &Expect, changes: &Changes, history: &[Operation]) -> Vec<Check> {
     let overhead = expect.overhead.map(|most| overhead(&changes.traffic, most));
     let slowdown = expect.slowdown.map(|most| {
-        // Clients that only filled the cluster beforehand would distort the comparison.
-        let active = history.iter().filter(|operation| changes.covers(operation.start));
-        let clients: BTreeSet<u32> = active.map(|operation| operation.client).collect();
-        let p99 = |is_changing: bool| {
-            let operations =
-                history.iter().filter(|operation| changes.covers(operation.start) == is_changing);
-            Some(stats::latency(operations.filter(|operation| clients.contains(&operation.client)))?.p99)
-        };
-        let found = p99(true).zip(p99(false)).map(|(during, usual)| {
-            (
-                during,
-                usual,
-                format!("p99 is {} during changes, usually {}", Duration(during), Duration(usual)),
-            )
+        let found = p99s(changes, history).map(|(during, usual)| {
+            (during, usual, format!("p99 is {} during changes, usually {}", nanos(during), nanos(usual)))
         });
         above("slowdown", found, most)
     });
-    overhead.into_iter().chain(slowdown).collect()
+    let latency = expect.latency_during_change.0.map(|limits| {
+        let mut findings = Findings::default();
+        Figures::during(changes, history).hold(&limits, "latency during changes", nanos, &mut findings);
+        findings.conclude("slowdown", "the latency during changes is within the limits".into())
+    });
+    overhead.into_iter().chain(slowdown).chain(latency).collect()
+}
+
+/// Returns the p99 latency during layout changes, and that of the same clients at other times.
+pub fn p99s(changes: &Changes, history: &[Operation]) -> Option<(u64, u64)> {
+    // Clients that only filled the cluster beforehand would distort the comparison.
+    let active = history.iter().filter(|operation| changes.covers(operation.start));
+    let clients: BTreeSet<u32> = active.map(|operation| operation.client).collect();
+    let p99 = |is_changing: bool| {
+        let operations = history.iter().filter(|operation| changes.covers(operation.start) == is_changing);
+        Some(stats::latency(operations.filter(|operation| clients.contains(&operation.client)))?.p99)
+    };
+    p99(true).zip(p99(false))
 }
 
 /// Checks the change or rebuild that sent the most needless data, relative to the data in the fetched slots.

@@ -198,7 +198,7 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     if let Some(Moment { address, .. }) = Moment::of(ended) {
         commands.push((with("kvsim explain"), "shows the cause"));
         commands.push((format!("{} --at {address}", with("kvsim debug")), "opens a debugger"));
-        if Failure::all(ended).first().is_none_or(|(failure, _)| failure.can_be_listed()) {
+        if Failure::all(ended).first().is_none_or(|(failure, _)| failure.can_be_shrunk()) {
             commands.push((with("kvsim shrink"), "finds a minimal failing run"));
         }
     }

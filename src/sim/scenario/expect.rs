@@ -15,7 +15,7 @@ use super::text::As;
 use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
-use crate::sim::scenario::expectation::{self, Availability, Expect};
+use crate::sim::scenario::expectation::{self, Availability, Expect, Unhashed};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::Kind;
 
@@ -31,6 +31,7 @@ pub(super) struct File {
     during_change: Vec<Spanned<String>>,
     overhead: Option<As<Ppm>>,
     slowdown: Option<As<Ppm>>,
+    latency_during_change: Option<Limits<As<Duration>>>,
     growth: Option<As<Ppm>>,
     clock_entries: Option<usize>,
     cleanup: Option<As<Duration>>,
@@ -78,19 +79,20 @@ struct Limits<T> {
     p99: Option<T>,
     p999: Option<T>,
     max: Option<T>,
+    except: Option<u64>,
 }
 
 impl<T> Default for Limits<T> {
     fn default() -> Limits<T> {
-        Limits { p50: None, p90: None, p99: None, p999: None, max: None }
+        Limits { p50: None, p90: None, p99: None, p999: None, max: None, except: None }
     }
 }
 
 impl<T> Limits<T> {
     fn mean(self, number: impl Fn(T) -> u64) -> expectation::Limits {
-        let Limits { p50, p90, p99, p999, max } = self;
+        let Limits { p50, p90, p99, p999, max, except } = self;
         let [p50, p90, p99, p999, max] = [p50, p90, p99, p999, max].map(|limit| limit.map(&number));
-        expectation::Limits { p50, p90, p99, p999, max }
+        expectation::Limits { p50, p90, p99, p999, max, except: Unhashed(except.unwrap_or(0)) }
     }
 }
 
@@ -132,6 +134,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         during_change: file.during_change.iter().map(faults::kind).collect::<Checked<_>>()?,
         overhead: file.overhead.map(|share| share.0),
         slowdown: file.slowdown.map(|share| share.0),
+        latency_during_change: Unhashed(file.latency_during_change.map(|limits| limits.mean(nanos))),
         growth: file.growth.map(|share| share.0),
         clock_entries: file.clock_entries,
         cleanup: file.cleanup.map(|span| span.0),

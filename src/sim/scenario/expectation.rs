@@ -1,5 +1,6 @@
 //! [`Expect`]: what a scenario expects of its runs, beyond the checks that every run must pass.
 
+use core::hash::{Hash, Hasher};
 use std::collections::BTreeMap;
 use std::string::String;
 use std::vec::Vec;
@@ -31,6 +32,8 @@ pub struct Expect {
     pub overhead: Option<Ppm>,
     /// How much higher the p99 latency may be during layout changes than at other times.
     pub slowdown: Option<Ppm>,
+    /// Latency limits for the successful operations that start during a layout change, in nanoseconds.
+    pub latency_during_change: Unhashed<Option<Limits>>,
     /// How much disk space, memory and clocks may grow from the first third of the run to the last.
     pub growth: Option<Ppm>,
     /// The maximum number of entries in any clock at the end of the run.
@@ -105,4 +108,21 @@ pub struct Limits {
     pub p99: Option<u64>,
     pub p999: Option<u64>,
     pub max: Option<u64>,
+    /// The number of highest figures that the limits ignore.
+    pub except: Unhashed<u64>,
+}
+
+impl Limits {
+    /// Returns the limits, lowest percentile first.
+    pub fn each(&self) -> [Option<u64>; 5] {
+        [self.p50, self.p90, self.p99, self.p999, self.max]
+    }
+}
+
+/// A setting that only the final checks read. State hashes exclude it, because it has no effect on a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unhashed<T>(pub T);
+
+impl<T> Hash for Unhashed<T> {
+    fn hash<H: Hasher>(&self, _state: &mut H) {}
 }

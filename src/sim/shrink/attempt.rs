@@ -1,17 +1,21 @@
 //! An attempt runs one plan with different timings until a run reproduces the original failure.
 
 use std::collections::BTreeMap;
+use std::format;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
 
 use super::failure::Failure;
-use super::plan::{Plan, Redraw};
+use super::load;
+use super::plan::{Part, Plan, Redraw};
 use crate::base::checksum::{checksum, mix, state_hash};
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::Scenario;
+use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::operation::Class;
 use crate::sim::world::timing::Timing;
 
@@ -35,6 +39,8 @@ pub struct Seen {
     pub is_in_copy: bool,
     /// The client and start time of each operation that did not succeed.
     pub failed: Vec<(u32, Instant)>,
+    /// For a plan that misses a deadline: the name of a client group or a fault without which the plan passes.
+    pub obstacle: Option<String>,
 }
 
 impl Seen {
@@ -45,7 +51,13 @@ impl Seen {
         let (_, finding) = all.into_iter().find(|(found, _)| is_main && found == failure)?;
         let failed = ended.world.history().iter().filter(|operation| operation.class() != Class::Ok);
         let failed = failed.map(|operation| (operation.client, operation.start)).collect();
-        Some(Seen { finding, end: ended.world.now(), is_in_copy: ended.failed_in_copy(), failed })
+        Some(Seen {
+            finding,
+            end: ended.world.now(),
+            is_in_copy: ended.failed_in_copy(),
+            failed,
+            obstacle: None,
+        })
     }
 }
 
@@ -66,7 +78,8 @@ pub struct Tried {
 }
 
 /// Returns the seeds and timings to try for a plan, in order: the plan's own timing, then calm timing, then new random
-/// timings.
+/// timings. A plan that generates its operations gets only its own timing, because another seed would give it another
+/// load, and a search among loads would favour one that even a correct store cannot bear.
 fn timings(plan: &Plan) -> impl Iterator<Item = (u64, Timing)> {
     let drawn = |seed: u64| match plan.redraw {
         Redraw::Usual => (seed, Timing::recorded()),
@@ -84,7 +97,30 @@ fn timings(plan: &Plan) -> impl Iterator<Item = (u64, Timing)> {
         Some(Timing::listed(Vec::new())),
     ];
     let own = own.into_iter().flatten().map(|timing| (plan.seed, timing));
-    own.chain([plan.seed].into_iter().chain(0..SEEDS_MAX).map(drawn))
+    let all = own.chain([plan.seed].into_iter().chain(0..SEEDS_MAX).map(drawn));
+    all.take(if plan.is_generated() { 1 } else { usize::MAX })
+}
+
+fn cost(ended: &Ended) -> u64 {
+    EVENTS_OF_START + ended.world.events() + ended.heals.effort().1
+}
+
+/// Returns the name of a client group or a fault without which the plan passes. Such an obstacle shows that a missed
+/// deadline is still within reach. Adds the cost of the runs to `events`.
+fn obstacle(runner: Runner, plan: &Plan, events: &mut u64) -> Option<String> {
+    let groups = (0..plan.groups().count())
+        .filter_map(|index| Some((format!("client group {}", index + 1), load::without_group(plan, index)?)));
+    let faults = (0..plan.faults().len())
+        .map(|index| (format!("fault {}", index + 1), plan.keeping(&|part| *part != Part::Fault(index))));
+    let mut passes = |control: &Plan| {
+        let scenario = Scenario::read(&control.text_without_timing(), "control").ok()?;
+        let (seed, timing) = timings(control).next()?;
+        let run = || runner(Arc::new(Scenario { timing, ..scenario }), seed);
+        let ended = catch_unwind(AssertUnwindSafe(run)).ok()?;
+        *events += cost(&ended);
+        Some(ended.verdict == Verdict::Pass)
+    };
+    groups.chain(faults).find(|(_, control)| passes(control) == Some(true)).map(|(name, _)| name)
 }
 
 /// Runs a plan with one timing after another. Starts no further runs once `budget` events have been processed. `missed`
@@ -116,8 +152,8 @@ pub fn attempt(
         }
         // If the final checks panic, the run has no verdict.
         let Ok(ended) = catch_unwind(AssertUnwindSafe(|| run(seed, timing))) else { break };
-        let Some(seen) = Seen::of(&ended, failure) else {
-            let events = EVENTS_OF_START + ended.world.events() + ended.heals.effort().1;
+        let Some(mut seen) = Seen::of(&ended, failure) else {
+            let events = cost(&ended);
             let failure = Failure::all(&ended).into_iter().next().map(|(other, _)| other);
             tried.misses.push(Miss { identity, events, failure });
             spent += events;
@@ -126,17 +162,30 @@ pub fn attempt(
         // Timing choices made in healed copies are not recorded in the plan. If the failure depends on those choices,
         // the plan keeps its random timing.
         let made = ended.world.timing().made();
-        let is_enough = ended.heals.effort().0 == 0
-            || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some();
+        let is_enough = || {
+            ended.heals.effort().0 == 0
+                || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some()
+        };
         let timing = match ended.world.scenario().timing.choices() {
-            _ if is_enough => Some(made.into()),
+            listed if plan.is_generated() => listed,
+            _ if is_enough() => Some(made.into()),
             None if plan.redraw != Redraw::Usual => {
                 spent += ended.world.events();
                 continue;
             }
             listed => listed,
         };
-        tried.found = Some((Plan { timing, seed, ..plan.clone() }, seen));
+        let found = Plan { timing, seed, ..plan.clone() };
+        if failure.is_missed_deadline() {
+            let mut events = cost(&ended);
+            seen.obstacle = obstacle(runner, &found, &mut events);
+            if seen.obstacle.is_none() {
+                // The plan probably lacks the cause of the expected fact, and no other timing would bring it back.
+                tried.misses.push(Miss { identity, events, failure: None });
+                break;
+            }
+        }
+        tried.found = Some((found, seen));
         break;
     }
     tried

@@ -7,13 +7,16 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::expect::NOT_MEASURED;
+use crate::sim::judge::figures::Figures;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::fault::spans;
 use crate::sim::world::operation::End;
 
-/// The limits that a plan's `[expect]` table may contain, each with the check that enforces it.
-pub const LIMITS: [(&str, &str); 15] = [
+/// The limits that an `[expect]` table may contain, each with the check that enforces it.
+pub const LIMITS: [(&str, &str); 17] = [
+    ("availability", "availability"),
     ("failures", "availability"),
     ("served", "served"),
     ("throughput", "throughput"),
@@ -24,6 +27,7 @@ pub const LIMITS: [(&str, &str); 15] = [
     ("by", "deadline"),
     ("overhead", "overhead"),
     ("slowdown", "slowdown"),
+    ("latency_during_change", "slowdown"),
     ("growth", "growth"),
     ("clock_entries", "clocks"),
     ("gossip_bytes", "cost"),
@@ -50,11 +54,22 @@ impl Failure {
         LIMITS.iter().any(|(_, check)| *check == self.check)
     }
 
-    /// Returns whether the failure keeps its meaning in a plan. Clients that wait for a stalled cluster send fewer
-    /// requests, and a plan would list that gap as part of the workload. An expected value depends on every write,
-    /// and an expected fact misses its deadline as soon as its cause is removed.
-    pub fn can_be_listed(&self) -> bool {
-        !["throughput", "last-read", "deadline"].contains(&self.check.as_str())
+    /// Returns whether the failure keeps its meaning in a smaller run. The throughput of a few clients varies widely
+    /// even in a correct store, and an expected value depends on every write.
+    pub fn can_be_shrunk(&self) -> bool {
+        !["throughput", "last-read"].contains(&self.check.as_str())
+    }
+
+    /// Returns whether the failure keeps its meaning only under a steady load. A transfer runs at full speed while
+    /// no clients are active, so it delays isolated operations even in a correct store.
+    pub fn needs_steady_load(&self) -> bool {
+        self.check == "slowdown"
+    }
+
+    /// Returns whether the failure is a missed deadline. Any run misses a deadline once the cause of the expected
+    /// fact is removed, so a plan must also show that the deadline is within reach.
+    pub fn is_missed_deadline(&self) -> bool {
+        self.check == "deadline"
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a
@@ -78,8 +93,9 @@ impl Failure {
                 let check = if finding.check.is_empty() { check.name } else { finding.check };
                 let key = finding.key.as_ref().filter(|_| finding.kind == "data-differs");
                 let despite_read = key.is_some_and(|key| awaits_read_repair(&ended.world, key));
-                let failure =
-                    Failure { verdict, check: check.into(), kind: finding.kind.into(), despite_read };
+                let is_queued = check == "latency" && finding.kind != NOT_MEASURED && is_queued(&ended.world);
+                let kind = if is_queued { "queued-in-client" } else { finding.kind };
+                let failure = Failure { verdict, check: check.into(), kind: kind.into(), despite_read };
                 if !all.iter().any(|(known, _)| *known == failure) {
                     all.push((failure, Some(finding.clone())));
                 }
@@ -93,6 +109,15 @@ impl Failure {
         }
         all
     }
+}
+
+/// Returns whether the latencies would be within their limits if no operation had waited for its client. In a plan,
+/// one slow operation makes all those listed behind it late, which must not pass for many slow operations.
+fn is_queued(world: &World) -> bool {
+    world.scenario().expect.latency.iter().all(|(kind, limits)| {
+        let figures = Figures::latencies(world.history().iter().filter(|one| one.kind == *kind));
+        figures.without_waiting().counted(limits).is_none()
+    })
 }
 
 /// Returns whether the last operation on a key was a successful read and Merkle exchanges are too infrequent to repair

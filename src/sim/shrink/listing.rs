@@ -11,8 +11,8 @@ use std::vec::Vec;
 use toml::{Table, Value};
 
 use super::failure::{Failure, LIMITS};
-use super::faults;
 use super::plan::{Plan, Redraw, entropy, list, set_span};
+use super::{counts, faults, load};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
@@ -20,7 +20,6 @@ use crate::node::consistency::Options;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::history;
 use crate::sim::scenario::Scenario;
-use crate::sim::scenario::swarm::draws;
 use crate::sim::world::World;
 use crate::sim::world::fault::Fault;
 use crate::sim::world::operation::{End, Kind, Operation};
@@ -42,14 +41,48 @@ pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
     if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
-        return plan(text, &ended.world, failure);
+        return plan(text, ended, failure);
     }
     // In a history, a value's expiry time is a range whose width depends on the assumed clock error. With an assumed
     // error of zero, each range collapses to the exact expiry time.
     let mut scenario = Scenario::clone(&recording(scenario));
     scenario.clients.iter_mut().for_each(|plan| plan.clock_error = Some(Duration::ZERO));
     let again = run::run(Arc::new(scenario), ended.seed, false, &mut |_| {});
-    plan(text, &again.world, failure)
+    plan(text, &again, failure)
+}
+
+/// Returns the `listed` plan with the client groups of the scenario `text` in place of their operations, or `None` if
+/// the scenario lists all operations itself. The timing is drawn from the seed.
+pub fn generated(scenario: &Scenario, text: &str, listed: &Plan) -> Option<Plan> {
+    let typed = groups(&mut text.parse().expect("the file has already been parsed"));
+    let mut plan = Plan { timing: None, ..listed.clone() };
+    for (index, (group, known)) in
+        list(&mut plan.table, "clients").iter_mut().zip(&scenario.clients).enumerate()
+    {
+        let mut table = typed.get(index).and_then(Value::as_table).cloned().unwrap_or_default();
+        if load::is_generated(&table) {
+            // The default times depend on the length of the run, which is about to change.
+            set_span(&mut table, "start", Duration(known.start.0));
+            set_span(&mut table, "stop", Duration(known.stop.0));
+            table.insert("count".into(), known.count.into());
+            *group = table.into();
+        }
+    }
+    plan.is_generated().then_some(plan)
+}
+
+/// Returns whether the scenario lists all its operations, or has the settings of a plan that generates them.
+pub fn is_plan(scenario: &Scenario) -> bool {
+    scenario.clients.iter().all(|group| group.script.is_listed())
+        || (!scenario.needs_seed() && scenario.expect.idle)
+}
+
+/// Removes the client groups from a scenario file and returns them.
+fn groups(table: &mut Table) -> Vec<Value> {
+    match table.remove("clients") {
+        Some(Value::Array(groups)) => groups,
+        one => one.into_iter().collect(),
+    }
 }
 
 /// Returns the scenario `text` as a file that repeats the run of `world` under any seed. Unlike a plan, it lists
@@ -64,12 +97,9 @@ pub fn unlisted(text: &str, world: &World) -> String {
     table.to_string()
 }
 
-fn plan(text: &str, world: &World, failure: &Failure) -> Plan {
+fn plan(text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut table: Table = text.parse().expect("the file has already been parsed");
-    let clients = match table.remove("clients") {
-        Some(Value::Array(groups)) => groups,
-        one => one.into_iter().collect(),
-    };
+    let (world, clients) = (&ended.world, groups(&mut table));
     for drawn in ["regression", "rates", "swarm", "adversary", "fault"] {
         table.remove(drawn);
     }
@@ -102,11 +132,8 @@ fn plan(text: &str, world: &World, failure: &Failure) -> Plan {
     table.insert("clients".into(), groups.into());
     let timing = Some(world.timing().made().into());
     let mut plan = Plan { table, timing, seed: world.seed(), redraw: Redraw::Usual };
-    // In a short enough run, one failed operation would violate a percentage limit, so the plan uses a count instead.
-    if let Some(limit) = scenario.expect.availability {
-        plan.table.get_mut("expect").and_then(Value::as_table_mut).and_then(|it| it.remove("availability"));
-        let most = limit.failures_max(world.history().len() as u64);
-        plan.set("expect", "failures", draws::number(most));
+    if let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) {
+        counts::restate(expect, ended, &failure.check);
     }
     expect_only(&mut plan, failure);
     plan

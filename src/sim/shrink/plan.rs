@@ -10,6 +10,7 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
+use super::load;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
@@ -107,10 +108,12 @@ impl Plan {
         let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
         for (number, (group, operations)) in groups.filter_map(Value::as_table).zip(self.groups()).enumerate()
         {
-            let mut group = others(group, "operations");
-            let operations = kept(operations, |index| is_kept(&Part::Operation(number, index)));
-            group.insert("operations".into(), operations.into());
-            list(&mut table, "clients").push(group.into());
+            let mut copy = others(group, "operations");
+            if !load::is_generated(group) {
+                let operations = kept(operations, |index| is_kept(&Part::Operation(number, index)));
+                copy.insert("operations".into(), operations.into());
+            }
+            list(&mut table, "clients").push(copy.into());
         }
         let timing = self.timing.as_ref().map(|all| kept(all, |index| is_kept(&Part::Choice(index))).into());
         Plan { table, timing, ..*self }
@@ -144,7 +147,7 @@ impl Plan {
         list(&mut self.table, "fault")
     }
 
-    /// Returns each client group's operations.
+    /// Returns each client group's listed operations.
     pub fn groups(&self) -> impl Iterator<Item = &[Value]> {
         let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
         groups.map(|group| group.get("operations").and_then(Value::as_array).map_or(&[][..], Vec::as_slice))
@@ -155,7 +158,13 @@ impl Plan {
         groups.map(|group| list(group, "operations"))
     }
 
-    /// Returns the number of operations.
+    /// Returns whether any client group generates its operations instead of listing them (see [`load`]).
+    pub fn is_generated(&self) -> bool {
+        let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
+        groups.filter_map(Value::as_table).any(load::is_generated)
+    }
+
+    /// Returns the number of listed operations.
     pub fn operations(&self) -> usize {
         self.groups().map(<[Value]>::len).sum()
     }

@@ -8,6 +8,7 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
+use super::load;
 use super::plan::{Part, Plan, set_span, span};
 use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws;
@@ -29,6 +30,7 @@ pub fn until(plan: &Plan, end: Duration) -> Plan {
             is_before(body)
         })
     });
+    load::stop_by(&mut plan, end);
     set_end(&mut plan, end);
     plan
 }

@@ -7,6 +7,9 @@
 //! Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal: removing any single part makes the
 //! failure disappear.
 //!
+//! If a violated limit needs too many operations to remove them one by one, the search continues with the client groups
+//! that generated them, and lightens their [`load`].
+//!
 //! The shrinker neither spawns threads nor reads a clock. The caller runs the attempts ([`Search`]).
 
 use core::mem;
@@ -19,6 +22,7 @@ use toml::Table;
 use super::attempt::{Miss, Runner, Seen, Tried, attempt};
 use super::failure::Failure;
 use super::focus::Focus;
+use super::load;
 use super::plan::{Part, Plan, Redraw};
 use super::rewrite;
 use super::variants::Variants;
@@ -37,11 +41,15 @@ const EVENTS_TO_FIND_AGAIN: u64 = 400_000;
 const BATCH: usize = 128;
 /// Proposals with more operations than this are slow to run, so they are tried only after the random variants.
 const SMALL: usize = 64;
-/// Above this number of operations, shrinking piece by piece is so slow that the search first retries the variants.
+/// Above this number of operations, shrinking piece by piece is so slow that the search first retries the variants
+/// or, for a violated limit, returns to generated operations.
 const LARGE: usize = 256;
 /// If the timing choices are split into this many chunks and none can be removed, the failure depends on most of the
 /// timing.
 const CHUNKS_MAX: usize = 32;
+/// If the operations are split into this many chunks and none can be removed, the failure depends on the load as a
+/// whole.
+const LOAD_CHUNKS: usize = 64;
 /// The search for smaller variants ends once a plan has at most this many operations.
 const TINY: usize = 8;
 /// The maximum number of pauses that are shortened individually.
@@ -60,7 +68,7 @@ type Progress<T> = Result<T, TimeUp>;
 pub struct Shrinker<'a> {
     pub failure: Failure,
     pub best: Plan,
-    seen: Seen,
+    pub seen: Seen,
     /// The identities of the runs that did not fail in the same way, each with its event count.
     missed: BTreeMap<u64, u64>,
     /// The number of runs so far.
@@ -91,11 +99,18 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Finds the initial plan: part of the listed run if possible, otherwise the whole run. Returns false if even the
-    /// whole run does not fail in the same way.
-    pub fn begin(&mut self, listed: &Plan) -> Progress<bool> {
+    /// whole run does not fail in the same way. `generated` is the same run with generated operations.
+    pub fn begin(&mut self, listed: &Plan, generated: Option<&Plan>) -> Progress<bool> {
+        if let Some(generated) = generated.filter(|_| self.failure.needs_steady_load()) {
+            return self.generate(generated);
+        }
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
         };
+        // If nothing brings a deadline within reach of the whole run, the search ends at once.
+        if self.failure.is_missed_deadline() {
+            return Ok(self.adopt(2, 0, &whole)?.is_some());
+        }
         let focus = Focus::new(listed, &self.seen, &self.failure);
         Ok(self.focus(&focus, ..=SMALL)?
             || self.vary(listed, EVENTS_TO_FIND)?
@@ -104,9 +119,14 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Shrinks the plan until it is 1-minimal.
-    pub fn shrink(&mut self) -> Progress<()> {
+    pub fn shrink(&mut self, generated: Option<&Plan>) -> Progress<()> {
         if self.best.operations() > LARGE {
             self.vary(&self.best.clone(), EVENTS_TO_FIND)?;
+        }
+        if let Some(generated) = generated
+            && self.needs_load()?
+        {
+            self.generate(generated)?;
         }
         let mut operations = usize::MAX;
         loop {
@@ -122,6 +142,7 @@ impl<'a> Shrinker<'a> {
         }
         loop {
             let before = self.best.clone();
+            self.lighten()?;
             for parts in [Plan::choice_parts, Plan::fault_parts, Plan::operation_parts] {
                 self.remove(parts)?;
             }
@@ -134,6 +155,37 @@ impl<'a> Shrinker<'a> {
         }
     }
 
+    /// Returns whether the failure is a violated limit that still needs many listed operations after the removal of
+    /// large chunks.
+    fn needs_load(&mut self) -> Progress<bool> {
+        if !self.failure.is_over_limit() || self.best.is_generated() || self.best.operations() <= LARGE {
+            return Ok(false);
+        }
+        self.end_earlier()?;
+        self.remove(Plan::fault_parts)?;
+        self.remove_chunks(Plan::operation_parts, LOAD_CHUNKS)?;
+        Ok(self.best.operations() > LARGE)
+    }
+
+    /// Adopts a plan that generates its operations. Returns false if the plan does not fail in the same way. The timing
+    /// stays random: calm timing would add load, because clients that get faster responses send more requests.
+    fn generate(&mut self, plan: &Plan) -> Progress<bool> {
+        Ok(self.adopt(1, 0, &|_| Some(plan.clone()))?.is_some())
+    }
+
+    /// Lightens the generated load until every further cut loses the failure.
+    fn lighten(&mut self) -> Progress<()> {
+        let mut first = 0;
+        while self.best.is_generated() {
+            let (best, count) = (self.best.clone(), load::cuts(&self.best));
+            // A cut that has just worked is likely to work again, and the cuts before it are not.
+            let cut = |number: usize| load::lighter(&best, (first + number) % count);
+            let Some(number) = self.adopt(count, 0, &cut)? else { break };
+            first += number;
+        }
+        Ok(())
+    }
+
     /// Simplifies the plan in rounds, until a round removes no operation, fault or node.
     fn reduce(&mut self) -> Progress<()> {
         let size = |plan: &Plan| plan.operations() + plan.faults().len() + plan.nodes();
@@ -141,6 +193,7 @@ impl<'a> Shrinker<'a> {
             let before = size(&self.best);
             self.end_earlier()?;
             self.remove(Plan::fault_parts)?;
+            self.lighten()?;
             self.remove(Plan::operation_parts)?;
             if !self.failure.is_over_limit() {
                 self.shorten_pauses()?;
@@ -251,7 +304,10 @@ impl<'a> Shrinker<'a> {
         let mut ends: Vec<u64> =
             found.into_iter().chain([self.seen.end]).map(|at| at.0 + 1_000_000).collect();
         ends.extend([duration / 4, duration / 2, duration / 4 * 3, duration]);
-        ends.retain(|end| (1..=duration).contains(end));
+        // A run that ends before a deadline gives the store less time than the scenario does.
+        let earliest =
+            found.filter(|_| self.failure.is_missed_deadline()).map_or(1, |at| at.0.clamp(1, duration));
+        ends.retain(|end| (earliest..=duration).contains(end));
         ends.sort_unstable();
         self.rewrite(2 * ends.len(), &|best, number| {
             let mut plan = rewrite::until(best, Duration(ends[number % ends.len()]));

@@ -179,7 +179,13 @@ mod tests {
         let ended = run::run(Arc::new(scenario.clone()), 1, false, &mut |_| {});
         let failure = Failure { verdict, check: "any".into(), kind: "any".into(), despite_read: false };
         let plan = listing::of(&scenario, text, &ended, &failure);
-        let seen = Seen { finding: None, end: ended.world.now(), is_in_copy: false, failed: Vec::new() };
+        let seen = Seen {
+            finding: None,
+            end: ended.world.now(),
+            is_in_copy: false,
+            failed: Vec::new(),
+            obstacle: None,
+        };
         let variants = Variants::new(&plan, &seen, &failure);
         let variants: Vec<Plan> = (0..200).filter_map(|number| variants.plan(number)).collect();
         assert!(variants.len() > 100 && variants.iter().all(|one| one.operations() <= plan.operations() / 2));

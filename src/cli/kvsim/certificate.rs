@@ -1,0 +1,54 @@
+//! States exactly what `kvsim shrink` has shown about the run that it saves.
+
+use std::format;
+use std::string::String;
+
+use crate::sim::shrink::plan::REMOVABLE;
+use crate::sim::shrink::shrinker::{Shrinker, TimeUp};
+
+const LISTED: &str =
+    "1-minimal: the failure disappears if any single operation, fault or timing entry is removed";
+const GENERATED: &str = "1-minimal as a load: the failure disappears if any single fault, client group or listed \
+    operation is removed, or if a generated group loses about a quarter of its clients or of its time. Generated \
+    operations were not removed individually";
+
+/// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished.
+pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, minimal: bool) -> String {
+    let reason = match begun {
+        Ok(true) if minimal => return claim(shrinker),
+        Ok(true) => "this is the best so far, the smallest run found within the time limit.",
+        Ok(false) if shrinker.failure.is_missed_deadline() => {
+            "this is the original run, because it misses the deadline even without any one of its client groups or \
+             faults. A smaller run might miss the deadline merely because it lacks the cause of the expected fact."
+        }
+        Ok(false) => {
+            "this is the original run, because it no longer fails in the same way once it is converted into a plan."
+        }
+        Err(TimeUp) => {
+            "the best so far is the original run, because no smaller run was found within the time limit. Allow \
+             more with --time."
+        }
+    };
+    format!("Not 1-minimal: {reason}")
+}
+
+fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
+    if !failure.is_over_limit() {
+        return format!(
+            "{LISTED}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
+             not minimised.",
+            REMOVABLE.join("], [")
+        );
+    }
+    let parts = if best.is_generated() { GENERATED } else { LISTED };
+    let reach = seen.obstacle.as_ref().map_or(String::new(), |obstacle| {
+        format!(
+            " A missed deadline counts as the failure only if the run meets it without one of its client groups or \
+             faults. This run meets it without {obstacle}."
+        )
+    });
+    format!(
+        "{parts}.{reach} The settings were not minimised. The limit in [expect] was chosen for the whole run, so even \
+         a correct store may exceed it in this plan."
+    )
+}
