@@ -3,7 +3,7 @@
 mod certificate;
 mod check;
 mod ci;
-mod costs;
+mod compare;
 mod coverage;
 mod debug;
 mod explain;

@@ -261,12 +261,13 @@ impl Judge {
                     self.acknowledged(world, *operation, *dot, (*durable, *hints));
                 }
                 &Observation::Sent { from, to, ref message, bytes } => {
-                    self.sent(world, (from, to), message, bytes)
+                    self.sent(world, (from, to), message, bytes);
                 }
                 &Observation::ForwardArrived { op, from, to } => self.forwards.arrived((op, from, to), now),
                 Observation::Adopted { host } => self.adopted(world, *host),
                 Observation::Lost { .. }
                 | Observation::Reached { .. }
+                | Observation::ProposalArrived { .. }
                 | Observation::OrderDue { .. }
                 | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => self.replaced(world, *host),
@@ -299,7 +300,7 @@ impl Judge {
         self.spending.note(message, bytes);
         match message {
             Message::Gossip(_) | Message::Attested(..) | Message::Notices(_) => {
-                self.cost.gossiped(world, bytes)
+                self.cost.gossiped(world, bytes);
             }
             Message::Register { op, key, ask } => {
                 self.vote_ledger.asked(from, *op, key, ask);
@@ -418,6 +419,7 @@ impl Judge {
         self.ghost.steady.follow(world);
         let Some(node) = &world.hosts()[host].node else { return };
         self.cost.adopted(world, node);
+        self.stable.forget_removals(host, node.appended());
         if node.placement().is_some_and(|placement| placement.history().is_changing()) {
             self.ghost.note_moving();
         }

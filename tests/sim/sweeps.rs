@@ -93,6 +93,34 @@ fn a_fail_fast_sweep_stops_at_the_same_failure_with_any_number_of_threads() {
 }
 
 #[test]
+fn a_comparison_reports_the_costs_that_have_risen_or_fallen() {
+    let folder = Folder::new("compare");
+    let compare = |sync: &str, baseline: &str, seeds: &str| {
+        let [scenario, results, baseline] =
+            ["tiny.toml", "results", baseline].map(|name| folder.0.join(name));
+        let settings = format!(
+            "cluster.nodes = 3\nrun.duration = '4s'\ndisk.sync = {{ min = '{sync}', max = '{sync}' }}\n\
+             clients = {{ count = 1, mix = {{ put = 1 }}, think = {{ min = '50ms', max = '60ms' }} }}"
+        );
+        fs::write(&scenario, settings).expect("a file");
+        let files = ["--results", text(&results), "--compare", text(&baseline)];
+        let output = kvsim(["sweep", text(&scenario), "--seeds", seeds].into_iter().chain(files));
+        (code(&output), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    for (sync, baseline, seeds, expected, told) in [
+        ("1ms", "fast", "0..20", 0, "wrote"),
+        ("1ms", "fast", "0..20", 0, "No cost has risen"),
+        ("1ms", "fast", "0..19", 2, "use the same seeds"),
+        ("3ms", "fast", "0..20", 1, "write latency p50: higher in 20 runs, lower in 0"),
+        ("3ms", "slow", "0..20", 0, "wrote"),
+        ("1ms", "slow", "0..20", 0, "Costs that have fallen"),
+    ] {
+        let (code, errors) = compare(sync, baseline, seeds);
+        assert!(code == expected && errors.contains(told), "{sync} against {baseline}: {code}: {errors}");
+    }
+}
+
+#[test]
 fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     let folder = Folder::new("time");
     let (code, told) = sweep(&folder, "r.jsonl", &[SMALL, "--seeds", "1..3", "--time", "0s"]);

@@ -49,7 +49,7 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
         say!("{}", summary.text());
         ci::annotate(&summary);
     }
-    let code = summary.exit_code();
+    let code = summary.worst().exit_code();
     if missing > 0 {
         eprintln!("kvsim: no results for {missing} of {planned} runs; a shard is missing or did not finish");
     }

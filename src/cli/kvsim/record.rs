@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::costs;
+use super::compare;
 use super::load::Loaded;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats::{self, Classes};
@@ -80,7 +80,7 @@ impl Record {
             failed: failed.map(|check| check.name.to_string()).collect(),
             facts: facts().map(|(name, _)| name).collect(),
             counts: facts().collect(),
-            costs: costs::of_run(ended),
+            costs: compare::costs(ended),
             met: met(world),
             faults: faults.collect(),
             replay: loaded.replay_line(ended),

@@ -8,7 +8,7 @@ use std::{format, vec};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
-use super::costs::Costs;
+use super::compare::Profile;
 use super::coverage::Coverage;
 use super::ledger::{Head, Line, Source};
 use super::record::{Fault, Record};
@@ -80,10 +80,10 @@ impl Summary {
         self.records().filter(|record| !record.passed())
     }
 
-    /// Returns the exit code for the worst verdict. A sweep with no runs counts as vacuous.
-    pub fn exit_code(&self) -> u8 {
+    /// Returns the worst verdict. A sweep with no runs counts as vacuous.
+    pub fn worst(&self) -> Verdict {
         let worst = self.records().map(|record| record.verdict).max_by_key(|verdict| verdict.severity());
-        worst.unwrap_or(Verdict::Vacuous).exit_code()
+        worst.unwrap_or(Verdict::Vacuous)
     }
 
     /// Returns the combined coverage of all runs.
@@ -91,8 +91,8 @@ impl Summary {
         Coverage::of(self.records())
     }
 
-    pub fn costs(&self) -> Costs {
-        Costs::of(self.records())
+    pub fn profile(&self) -> Profile {
+        Profile::of(self.records())
     }
 
     fn object(&self) -> Object<'_> {

@@ -19,7 +19,7 @@ use super::parallel::jobs;
 use super::record::Record;
 use super::summary::Summary;
 use super::typed::Seeds;
-use super::{ci, costs, coverage, save};
+use super::{ci, compare, coverage, save};
 use crate::sim::drive::run;
 use crate::sim::scenario::verdict::Verdict;
 
@@ -57,16 +57,20 @@ pub(super) fn sweep(scenarios: &[PathBuf], typed: &Seeds) -> Result<u8, String> 
     if typed.save {
         save_first_of_each_kind(&summary, &scenarios);
     }
-    let is_covered =
-        typed.coverage.as_deref().map(|path| coverage::compare(path, &summary.coverage())).transpose()?;
-    let is_as_cheap =
-        typed.costs.as_deref().map(|path| costs::compare(path, &summary.costs())).transpose()?;
-    Ok(match summary.exit_code() {
-        code if code != Verdict::Pass.exit_code() => code,
-        _ if is_as_cheap == Some(false) => Verdict::Safety.exit_code(),
-        _ if is_covered == Some(false) => Verdict::Vacuous.exit_code(),
-        code => code,
-    })
+    let mut verdict = summary.worst();
+    // A failed run ends early, so a sweep with failures is no basis for a comparison.
+    if verdict == Verdict::Pass {
+        if let Some(path) = &typed.compare {
+            verdict = compare::compare(path, &summary.profile())?;
+        }
+        if let Some(path) = &typed.coverage
+            && !coverage::compare(path, &summary.coverage())?
+            && verdict == Verdict::Pass
+        {
+            verdict = Verdict::Vacuous;
+        }
+    }
+    Ok(verdict.exit_code())
 }
 
 /// The runs of a sweep in order: all scenarios with the first seed, then all scenarios with the next, and so on. That

@@ -200,10 +200,10 @@ pub struct Seeds {
     /// is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub coverage: Option<PathBuf>,
-    /// Compare each run's failed requests, latencies, frames and disk work with the baseline in this file, and fail if
-    /// one of them has clearly risen. The file is created if it does not exist.
+    /// Compare the runs with the baseline in this file, and fail if latencies, failed requests, frames or disk work have
+    /// clearly risen, or if facts have become clearly more or less frequent. The file is created if it does not exist.
     #[arg(long, value_name = "FILE")]
-    pub costs: Option<PathBuf>,
+    pub compare: Option<PathBuf>,
     /// Write the results as JUnit XML.
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,

@@ -78,6 +78,12 @@ impl Runs {
     }
 }
 
+/// Returns the mark that a store holds for `node`, or `None` if there is no readable one.
+pub fn stored_mark(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Option<Mark> {
+    let bytes = store.engine.get(&keyspace::mark_key(node), disk).ok()??;
+    keyspace::decode_value::<(NodeId, Mark)>(&bytes).ok().map(|(_, mark)| mark)
+}
+
 impl Witness {
     /// Records the start of a generation in a newly opened store. Loads the marks of the nodes for which `is_member`
     /// returns true, and deletes the rest.

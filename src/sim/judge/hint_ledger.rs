@@ -116,7 +116,8 @@ impl HintLedger {
         let DeletedHint { position, target, key, clock } = deleted;
         let replicas = node.replicas(key);
         let (is_moved, heirs) = heirs(node, *target, key, hosts);
-        let is_dropped = self.keepers[keeper].has_dropped(*position);
+        let drops = self.keepers[keeper].drops_at(*position);
+        let is_dropped = drops.as_ref().is_some_and(|drops| drops.hints > 0);
         let mut is_known = |nodes: &[NodeId], wanted: &dyn Fn(&Clock) -> bool| {
             let mut numbers =
                 nodes.iter().filter_map(|&id| host_of(id).filter(|&number| number < hosts.len()));
@@ -142,6 +143,8 @@ impl HintLedger {
             self.findings.add(|| Finding::new("lost", text()).key(key).on([node.id(), *target]));
             return;
         }
+        // A step may also delete hints that it has delivered, and those must not use up its reports.
+        drops.into_iter().for_each(|drops| drops.hints -= 1);
         self.dropped += 1;
         let mut seats = self.seats.get(key).into_iter().flatten().filter(|dot| clock.covers(**dot));
         let lost = seats.find(|dot| !is_known(replicas, &|held| held.covers(**dot)));
@@ -191,13 +194,10 @@ fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, V
 }
 
 impl Keeper {
-    /// Returns whether the node reported the hint deletion at log position `position` as a drop.
-    fn has_dropped(&mut self, position: Position) -> bool {
+    /// Returns the drops that the node reported in the step that wrote log position `position`.
+    fn drops_at(&mut self, position: Position) -> Option<&mut Drops> {
         while self.drops.pop_front_if(|drops| drops.upto < position).is_some() {}
-        let Some(drops) = self.drops.front_mut().filter(|drops| drops.after < position) else { return false };
-        let is_told = drops.hints > 0;
-        drops.hints = drops.hints.saturating_sub(1);
-        is_told
+        self.drops.front_mut().filter(|drops| drops.after < position)
     }
 }
 

@@ -6,20 +6,24 @@
 //! - [`replies`]: a node has on disk whatever it acknowledges, shows or promises.
 //! - [`claims`]: a node's gossip tells the truth about its hints, and no node declares another down on its own.
 //! - [`floors`]: a sweep ends only if every replica has every older write, and no replica then forgets one.
+//! - [`losses`]: a node with a new disk waits for the data, and peers help a node to recognise an old disk.
 //!
 //! A node is exempt while its disk is damaged. All nodes are exempt once a second cluster has been founded, because
 //! dots and series then lose their meaning.
 
 pub mod claims;
 pub mod floors;
+pub mod losses;
 pub mod replies;
 
 use std::format;
 
 use self::claims::Claims;
 use self::floors::Floors;
+use self::losses::Losses;
 use self::replies::Replies;
 use crate::base::bytes::Bytes;
+use crate::node::cluster::testimony::Testimony;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -39,6 +43,7 @@ pub struct Protocol {
     replies: Replies,
     claims: Claims,
     floors: Floors,
+    losses: Losses,
     frames: u64,
     broken: u8,
     findings: Findings,
@@ -55,11 +60,12 @@ pub struct Subject<'a> {
 
 impl Protocol {
     pub fn new(hosts: usize) -> Protocol {
-        let (floors, findings) = Default::default();
+        let (floors, losses, findings) = Default::default();
         Protocol {
             replies: Replies::new(hosts),
             claims: Claims::new(hosts),
             floors,
+            losses,
             frames: 0,
             broken: 0,
             findings,
@@ -77,10 +83,13 @@ impl Protocol {
             return;
         }
         let subject = |host| Subject::on(host, world, ghost, stable);
+        let floor = |host: usize| world.hosts()[host].node.as_ref().map_or(0, Core::floor);
         let finding = match *observation {
             Observation::Sent { from, to, ref message, .. } => self.sent(from, to, message, subject(from)),
             Observation::Started { host } => {
                 self.replies.started(host);
+                self.floors.note(floor(host));
+                subject(host).inspect(|subject| self.losses.started(subject));
                 self.claims.begin_series(host, subject(host));
                 None
             }
@@ -89,7 +98,13 @@ impl Protocol {
                 None
             }
             Observation::Reached { host, fact: Fact::SweepEnded, .. } => {
-                subject(host).and_then(|subject| self.floors.raised(&subject))
+                let finding = subject(host).and_then(|subject| self.floors.raised(&subject));
+                self.floors.note(floor(host));
+                finding
+            }
+            Observation::ProposalArrived { host, ref key, ballot } => {
+                self.replies.note_proposal(host, key, ballot);
+                None
             }
             Observation::Believes { host } => {
                 subject(host).and_then(|subject| self.claims.believes(&subject))
@@ -108,15 +123,23 @@ impl Protocol {
         sender: Option<Subject>,
     ) -> Option<Finding> {
         self.frames += 1;
-        if let Message::Gossip(gossip) | Message::Attested(gossip, _) = message {
-            self.claims.note_accusations(from, gossip);
-            return self.claims.check(gossip, &sender?);
-        }
-        self.replies.note_request(from, message);
-        self.replies.check(to, message, &sender?)
+        let (gossip, testimony) = match message {
+            Message::Gossip(gossip) => (gossip, Testimony::default()),
+            Message::Attested(gossip, testimony) => (gossip, *testimony),
+            _ => {
+                self.replies.note_request(from, message);
+                let sender = sender?;
+                let finding = self.replies.check(to, message, &sender);
+                return finding.or_else(|| self.losses.showed(|| self.replies.shown(to, message), &sender));
+            }
+        };
+        self.claims.note_accusations(from, gossip);
+        self.losses
+            .gossiped(to, gossip, testimony, sender.as_ref())
+            .or_else(|| self.claims.check(gossip, &sender?))
     }
 
-    /// Checks a write that has left a key on `host` with a clock that does not cover the previous one.
+    /// Checks a write that may have set the clock of a key on `host` back.
     pub fn set_back(
         &mut self,
         host: usize,

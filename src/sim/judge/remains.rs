@@ -8,6 +8,8 @@ use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::node::cluster::notes::{self, Notes};
+use crate::node::cluster::testimony::Mark;
+use crate::node::cluster::witness;
 use crate::node::identity;
 use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace, promises};
@@ -106,6 +108,11 @@ impl Remains {
         Some(promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default()))
     }
 
+    /// Returns how far the log of `node` was durable, as far as this disk remembers.
+    pub fn mark(&mut self, node: NodeId) -> Option<Mark> {
+        witness::stored_mark(node, &mut self.store, &mut self.disk)
+    }
+
     /// Returns the result of merging all readable hints for `key` that are addressed to any of `targets`.
     pub fn load_hints(&mut self, key: &[u8], targets: &[NodeId]) -> Siblings {
         hint_store::load_readable(&mut self.store, key, targets, &mut self.disk)
@@ -134,7 +141,7 @@ pub struct DurableLog(LogTail);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Logged<'a> {
     /// The clock of a key's new data, or `None` if the node has removed the key.
-    Data { key: &'a [u8], clock: Option<Clock> },
+    Data { position: Position, key: &'a [u8], clock: Option<Clock> },
     /// The clock of a hint's new data, or `None` if the node has deleted the hint.
     Hint { position: Position, target: NodeId, key: &'a [u8], clock: Option<Clock> },
     /// The lowest ballot that the node will consider for a register, or `None` if it has removed the record.
@@ -163,7 +170,7 @@ impl DurableLog {
         let _ = self.0.read(&mut Durable::of(disk), |position, engine_key, value| {
             if let Some((_, key)) = keyspace::parse_data_key(engine_key) {
                 let clock = value.map(|value| keyspace::decode_clock(value).unwrap_or_default());
-                each(Logged::Data { key, clock });
+                each(Logged::Data { position, key, clock });
             } else if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
                 let clock = value.map(|value| hint_store::clock(value).unwrap_or_default());
                 each(Logged::Hint { position, target, key, clock });

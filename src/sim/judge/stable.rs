@@ -44,8 +44,10 @@ struct StableDisk {
     logged: Map<Bytes, Clock>,
     /// The clocks that [`StableStorage::read`] has read. A flush can put them ahead of the log.
     read: Map<Bytes, Clock>,
-    /// The last clocks of the keys that the node has removed since it started.
+    /// The last clocks of the keys that the node has removed under its present layouts.
     removed: Map<Bytes, Clock>,
+    /// The end of the log when the node adopted these layouts.
+    adopted: Position,
     /// Each hint's clock and log position. The position is zero if the hint was read from the disk.
     hints: BTreeMap<(NodeId, Bytes), (Clock, Position)>,
     /// The promises for registers that were logged since the node started.
@@ -60,7 +62,8 @@ pub struct StableHint {
     state: (Clock, Position),
 }
 
-/// A write that left a key with a clock that does not cover the key's previous clock.
+/// A write that may have set a key's clock back: either the new clock does not cover the previous one, or the key had
+/// been removed.
 #[derive(Clone, Debug)]
 pub struct Setback {
     pub key: Bytes,
@@ -114,8 +117,8 @@ impl StableStorage {
             .collect();
         let mut log = DurableLog::begin(&host.disk);
         log.iter_mut().for_each(|log| log.read(&host.disk, |_| ()));
-        Arc::make_mut(&mut self.disks)[number] =
-            StableDisk { log, recovered, hints, ..StableDisk::default() };
+        let disk = &mut Arc::make_mut(&mut self.disks)[number];
+        *disk = StableDisk { log, recovered, hints, adopted: disk.adopted, ..StableDisk::default() };
     }
 
     /// Discards the cached state of a node's disk and rereads the disk, even if it has moved to another host.
@@ -134,34 +137,34 @@ impl StableStorage {
     }
 
     /// Reads the writes that have become durable since the last call. Returns the hints that those writes deleted, and
-    /// the clocks that they set back.
+    /// the clocks that they may have set back.
     pub fn follow(&mut self, number: usize, host: &Host) -> (Vec<DeletedHint>, Vec<Setback>) {
         let (mut deleted, mut setbacks) = (Vec::new(), Vec::new());
-        let StableDisk { log, logged, read, removed, hints, promises, .. } =
+        let StableDisk { log, logged, read, removed, adopted, hints, promises, .. } =
             &mut Arc::make_mut(&mut self.disks)[number];
         let Some(log) = log else { return (deleted, setbacks) };
         log.read(&host.disk, |entry| match entry {
-            Logged::Data { key, clock: Some(after) } => {
+            Logged::Data { key, clock: Some(after), .. } => {
                 let known = logged.get_mut(key);
-                let before = known.as_deref().map(|known| (known, false));
-                let before = before.or_else(|| Some((removed.get(key)?, true)));
-                setbacks.extend(before.filter(|(before, _)| !after.descends(before)).map(
-                    |(before, was_removed)| Setback {
-                        key: Bytes::new(key),
-                        before: before.clone(),
-                        after: after.clone(),
-                        was_removed,
-                    },
-                ));
+                let before = match &known {
+                    Some(known) => (!after.descends(known)).then(|| ((**known).clone(), false)),
+                    None => removed.remove(key).map(|last| (last, true)),
+                };
+                setbacks.extend(before.map(|(before, was_removed)| Setback {
+                    key: Bytes::new(key),
+                    before,
+                    after: after.clone(),
+                    was_removed,
+                }));
                 match known {
                     Some(known) => *known = after,
                     None => drop(logged.insert(Bytes::new(key), after)),
                 }
             }
             // The node has removed a tombstone. The key's clock will be reread from the disk if needed.
-            Logged::Data { key, clock: None } => {
+            Logged::Data { position, key, clock: None } => {
                 read.remove(key);
-                if let Some(last) = logged.remove(key) {
+                if let Some(last) = logged.remove(key).filter(|_| position > *adopted) {
                     removed.insert(Bytes::new(key), last);
                 }
             }
@@ -181,6 +184,13 @@ impl StableStorage {
             Logged::Promise { key, least: None } => drop(promises.remove(key)),
         });
         (deleted, setbacks)
+    }
+
+    /// Forgets which keys a node has removed up to `appended`. A slot that moves away and back may bring them along.
+    pub fn forget_removals(&mut self, number: usize, appended: Position) {
+        if let Some(disk) = Arc::make_mut(&mut self.disks).get_mut(number) {
+            (disk.removed, disk.adopted) = (Map::default(), appended);
+        }
     }
 
     /// Returns the promise for a register on a disk, or `None` if none has been logged since the node started.

@@ -3,7 +3,9 @@
 use std::string::String;
 use std::sync::Arc;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -46,6 +48,8 @@ pub enum Observation {
     Sent { from: usize, to: usize, message: Message, bytes: usize },
     /// A node is about to process the outcome of the write `op`, which another node coordinated.
     Relays { host: usize, op: OpId },
+    /// A proposed state for the register `key` reached a node.
+    ProposalArrived { host: usize, key: Bytes, ballot: RegisterBallot },
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was replaced with an empty one because corruption prevented its node from starting.

@@ -1,7 +1,7 @@
 //! Consistency levels: with W, PW, DW and `zones`, a client specifies how many nodes must acknowledge a write and how
 //! many replicas must have the write on disk. Each acknowledgement must report at least these numbers. With R, PR and
 //! `zones`, a client specifies how many replicas must have a read's result on disk. Each read response must report at
-//! least that many replicas.
+//! least that many replicas, and only a replica can tell that a key does not exist.
 //!
 //! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
 //! stored on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
@@ -11,8 +11,10 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::causal::context;
 use crate::node::config::Config;
 use crate::node::consistency::{Consistency, Durability, Options};
+use crate::node::request::Sources;
 use crate::quorum::tally::Level;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::steady::{Period, period_of};
@@ -36,7 +38,7 @@ pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> 
             End::Found { .. } => reads += 1,
             _ => {}
         }
-        if let Some((kind, why)) = short(&operation.result, asked) {
+        if let Some((kind, why)) = short(&operation.result, asked).or_else(|| denied(operation, scenario)) {
             findings.add(|| Finding::new(kind, format!("{operation}: {why}")).by(operation));
         }
     }
@@ -88,6 +90,13 @@ fn without_local_quorums(options: &Options, config: &Config) -> Options {
         Durability::AsAcknowledged => all.dw,
     };
     Consistency { r: free(all.r), pr: free(all.pr), w: free(all.w), pw: free(all.pw), dw, ..all }.into()
+}
+
+/// Returns the kind and text of a finding if a read found no trace of its key although no replica answered.
+fn denied(read: &Operation, scenario: &Scenario) -> Option<(&'static str, String)> {
+    let End::Found { sources: Sources { replicas: 0, .. }, context, .. } = &read.result else { return None };
+    let seen = context::open(scenario.nodes[0].cluster, &read.key, context).ok()?;
+    seen.is_empty().then(|| ("denied-by-stand-ins", "found nothing, but no replica had answered".into()))
 }
 
 /// Returns the kind and text of a finding if the result falls short of the consistency level that the client requested.
@@ -156,6 +165,24 @@ mod tests {
             for said in fewer {
                 assert!(!checked(clients, 0, said).ok, "{clients}: {said:?}");
             }
+        }
+    }
+
+    #[test]
+    fn only_a_replica_can_tell_that_a_key_does_not_exist() {
+        let text = "[cluster]\nnodes = 5\n[run]\nduration = \"9s\"\n[clients]\ncount = 9";
+        let scenario = Scenario::read(text, "levels").expect("a valid scenario");
+        for (is_written, replicas, is_ok) in [(false, 0, false), (false, 1, true), (true, 0, true)] {
+            let mut sample = Sample::default();
+            if is_written {
+                sample.write(Kind::Put, Some(&Clock::EMPTY));
+            }
+            sample.read();
+            let mut read = sample.history.pop().expect("the read");
+            if let End::Found { sources, .. } = &mut read.result {
+                sources.replicas = replicas;
+            }
+            assert_eq!(check(&scenario, &[read], &[]).ok, is_ok, "{is_written} {replicas}");
         }
     }
 

@@ -12,6 +12,7 @@ use crate::member::keepers::MANY;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::stable::StableHint;
+use crate::sim::world::host::Host;
 
 /// The number of a node's hints that the judge follows through a sweep.
 const FOLLOWED: usize = 16;
@@ -60,7 +61,7 @@ impl Claims {
         };
         let accused = node.node.down().find(|accused| !is_seconded(accused))?;
         // Without a third node, there can be no second observer.
-        let mut others = node.world.hosts().iter().map(|host| host.id());
+        let mut others = node.world.hosts().iter().map(Host::id);
         others.find(|&other| ![accused, node.node.id()].contains(&other) && node.node.knows(other))?;
         let deed = format!("declared {accused} down, although no other node had accused it");
         Some(node.finding("convicted-alone", None, &deed).on([accused]))

@@ -29,12 +29,16 @@ impl Floors {
         self.checked
     }
 
+    /// Records a floor without checking it. For example, a floor may take effect only after a restart.
+    pub fn note(&mut self, floor: u32) {
+        self.highest = self.highest.max(floor);
+    }
+
     /// Checks the writes below a floor that `first` has just raised, unless another node has raised it already. No
     /// replica can have removed their tombstones yet.
     pub fn raised(&mut self, first: &Subject) -> Option<Finding> {
         let Subject { world, ghost, stable, node, .. } = *first;
         let swept = self.highest..node.floor();
-        self.highest = self.highest.max(swept.end);
         if swept.is_empty() || !ghost.is_quiet() || world.scenario().may_force() {
             return None;
         }
@@ -75,18 +79,22 @@ impl Floors {
     }
 }
 
-/// Checks a write after which a key's clock no longer covers all that it used to cover on this disk. Such a replica
-/// would accept deleted values again.
+/// Checks that a key's clock still covers all that it used to cover on this disk. Otherwise, the replica would accept
+/// deleted values again.
 pub fn set_back(Setback { key, before, after, was_removed }: &Setback, node: &Subject) -> Option<Finding> {
     let is_strong = node.node.placement().is_none_or(|placement| placement.is_strong(key));
     if is_strong || !node.has_lost_nothing() {
         return None;
     }
-    // Of a key that it has removed, a node remembers only what its floor covers.
-    let floor = Clock::of_floor(node.node.floor_of(key));
-    let remembered =
-        before.entries().iter().chain(before.cloud()).filter(|&&dot| !was_removed || floor.covers(dot));
-    let dot = remembered.copied().find(|&dot| !after.covers(dot))?;
-    let deed = format!("stored {key:?} with the clock {after}, which no longer covers the write {dot}");
+    let mut dots = before.entries().iter().chain(before.cloud()).copied();
+    let deed = if *was_removed {
+        // Only the floor remembers a removed key, so the key must inherit it.
+        let [floor, inherited] = [node.node.floor_of(key), after.floor()].map(Clock::of_floor);
+        let dot = dots.find(|&dot| floor.covers(dot) && !inherited.covers(dot))?;
+        format!("stored the swept key {key:?} again, but without the floor that covers its write {dot}")
+    } else {
+        let dot = dots.find(|&dot| !after.covers(dot))?;
+        format!("stored {key:?} with the clock {after}, which no longer covers the write {dot}")
+    };
     Some(node.finding("clock-set-back", Some(key), &deed))
 }

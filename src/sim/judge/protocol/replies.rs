@@ -3,6 +3,7 @@
 //! The tail of the node's log settles nearly every case. Only if the log does not back a reply does the judge open the
 //! disk, because flushes and ingestions also make data durable.
 
+use std::collections::BTreeMap;
 use std::format;
 use std::sync::Arc;
 use std::vec::Vec;
@@ -21,6 +22,7 @@ use crate::quorum::write::Ack;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains;
+use crate::sim::world::host::host_of;
 
 /// The number of operations that the judge remembers for each node. Replies to older ones go unchecked.
 const REQUESTS_MAX: usize = 128;
@@ -28,6 +30,8 @@ const REQUESTS_MAX: usize = 128;
 #[derive(Clone, Debug, Hash)]
 pub struct Replies {
     hosts: Vec<Asker>,
+    /// For each host and register, the highest ballot of any proposal that the host has sent or received.
+    proposals: BTreeMap<(usize, Bytes), RegisterBallot>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -49,7 +53,7 @@ struct Request {
 
 impl Replies {
     pub fn new(hosts: usize) -> Replies {
-        Replies { hosts: std::vec![Asker::default(); hosts] }
+        Replies { hosts: std::vec![Asker::default(); hosts], proposals: BTreeMap::new() }
     }
 
     pub fn started(&mut self, host: usize) {
@@ -66,7 +70,11 @@ impl Replies {
             Message::Register { op, key, ask } => match &**ask {
                 RegisterAsk::Look => (op, key, None, None),
                 RegisterAsk::Promise(ballot) => (op, key, None, Some(*ballot)),
-                RegisterAsk::Accept(state) => (op, key, Some(state), None),
+                RegisterAsk::Accept(state) => {
+                    // The sender also votes for the state, even if it merely repeats another node's proposal.
+                    self.note_proposal(from, key, state.ballot().unwrap_or_default());
+                    (op, key, Some(state), None)
+                }
             },
             _ => return,
         };
@@ -80,6 +88,33 @@ impl Replies {
         if let Some((&oldest, _)) = requests.first_key_value().filter(|_| requests.len() > REQUESTS_MAX) {
             requests.remove(&oldest);
         }
+    }
+
+    pub fn note_proposal(&mut self, host: usize, key: &Bytes, ballot: RegisterBallot) {
+        let highest = self.proposals.entry((host, key.clone())).or_default();
+        *highest = ballot.max(*highest);
+    }
+
+    /// Returns the key and the data if `message` is a replica's reply to a read by host `to`.
+    pub fn shown<'a>(&'a self, to: usize, message: &'a Message) -> Option<(&'a Bytes, &'a Siblings)> {
+        let (op, shown) = match message {
+            Message::Fetched { op, held: Held::Siblings(shown) } => (op, shown),
+            Message::Registered { op, answer } => match &**answer {
+                RegisterAnswer::Holds { state, .. } => (op, state),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        Some((&self.hosts[to].requests.get(op)?.key, shown))
+    }
+
+    /// Checks that a node does not present a state as its vote if it has only copied the state from another replica.
+    fn voted(&self, key: &Bytes, state: &Siblings, node: &Subject) -> Option<Finding> {
+        let ballot = state.ballot().filter(|ballot| host_of(ballot.node) != Some(node.host))?;
+        let was_proposed = self.proposals.get(&(node.host, key.clone())) >= Some(&ballot);
+        let deed =
+            || format!("claimed to have voted for the state of {key:?}, but has never received its proposal");
+        (!was_proposed).then(|| node.finding("copy-counted-as-vote", Some(key), &deed()))
     }
 
     /// Checks a message that `sender` has just sent to host `to`.
@@ -105,9 +140,11 @@ impl Replies {
             }
             Message::Registered { op, answer } => match &**answer {
                 RegisterAnswer::Accepted => acknowledged(request(op)?, sender),
-                RegisterAnswer::Holds { state, .. } => {
+                RegisterAnswer::Holds { state, is_vote } => {
                     let Request { key, ballot, .. } = request(op)?;
-                    showed(key, state, sender).or_else(|| promised(key, (*ballot)?, sender))
+                    showed(key, state, sender)
+                        .or_else(|| promised(key, (*ballot)?, sender))
+                        .or_else(|| self.voted(key, is_vote.then_some(state)?, sender))
                 }
                 RegisterAnswer::Refused(_) | RegisterAnswer::Unable => None,
             },
@@ -210,7 +247,8 @@ fn hinted(key: &Bytes, node: &Subject) -> Option<Finding> {
 /// Checks that a node has stored the layout that it has just begun to use.
 pub fn adopted(node: &Subject) -> Option<Finding> {
     let used = node.node.placement()?.id();
-    let stored = remains::notes(&node.world.hosts()[node.host])?.history.map(|history| history.newest().id());
+    let history = remains::notes(&node.world.hosts()[node.host]).and_then(|notes| notes.history);
+    let stored = history.map(|history| history.newest().id());
     let deed = || format!("began to use layout {}, but the layout is not on its disk", used.version);
     (stored != Some(used)).then(|| node.finding("layout-not-on-disk", None, &deed()))
 }

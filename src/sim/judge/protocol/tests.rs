@@ -7,7 +7,7 @@ use std::vec::Vec;
 use super::*;
 use crate::base::id::{NodeId, OpId};
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::causal::ballot::RegisterBallot;
+use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Write};
 use crate::causal::siblings::Siblings;
@@ -17,9 +17,13 @@ use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::scenario::Scenario;
+use crate::sim::world::disk::SimDisk;
 use crate::sim::world::operation::End;
 
 const SMALL: &str = include_str!("../../../../tests/sim/small.toml");
+/// Three nodes that sweep often, and whose clients stop after two seconds.
+const QUIET: &str = "[cluster]\nnodes = 3\nsweep_every = '1s'\ngossip_every = '100ms'\nexchange_every = '200ms'\n\
+    [run]\nduration = '20s'\n[clients]\ncount = 2\nkeys = 9\nstart = '1s'\nstop = '2s'";
 const OP: OpId = OpId(7);
 
 fn at(millis: u64) -> Instant {
@@ -125,10 +129,66 @@ fn a_promise_must_be_on_disk() {
 }
 
 #[test]
+fn a_state_counts_as_a_vote_only_if_its_proposal_has_arrived() {
+    let (simulation, key) = with_key(true);
+    let ballot = RegisterBallot { node: NodeId(3), ..RegisterBallot::default().next() };
+    let mut state = Siblings::clone(&stored(&simulation, &key));
+    state.accept(Accepted::new(ballot, None));
+    let look = Message::Register { op: OP, key: key.clone(), ask: Box::new(RegisterAsk::Look) };
+    let answer = Box::new(RegisterAnswer::Holds { state: Arc::new(state), is_vote: true });
+    let events = [
+        Observation::ProposalArrived { host: 0, key, ballot },
+        Observation::Sent { from: 2, to: 0, message: look, bytes: 0 },
+        Observation::Sent { from: 0, to: 2, message: Message::Registered { op: OP, answer }, bytes: 0 },
+    ];
+    assert!(judged(&simulation, &events).is_empty());
+    assert_eq!(judged(&simulation, &events[1..]), ["copy-counted-as-vote"]);
+}
+
+#[test]
+fn a_node_with_a_new_disk_must_not_deny_what_the_other_replicas_have() {
+    let text = format!("{QUIET}\n[[fault]]\nwipe = {{ at = '3s', for = '10ms', node = 'n1' }}");
+    let mut simulation = simulation(&text, at(3_020));
+    run_to(&mut simulation, |it| node(it, 0).placement().is_some());
+    let keys = simulation.world.history().iter().map(|operation| &operation.key);
+    let replies = keys.flat_map(|key| {
+        let reply = Message::Fetched { op: OP, held: Held::Siblings(Arc::default()) };
+        [(2, 0, fetch(key)), (0, 2, reply)]
+    });
+    let denied = replies.collect::<Vec<_>>().chunks(2).any(|pair| {
+        let mut protocol = simulation.judge.protocol().clone();
+        protocol.replies.started(2);
+        for (from, to, message) in pair.iter().cloned() {
+            observe(&mut protocol, &simulation, &Observation::Sent { from, to, message, bytes: 0 });
+        }
+        kinds(&protocol) == ["answered-before-the-rebuild"]
+    });
+    assert!(denied);
+}
+
+#[test]
+fn a_restarted_node_must_get_its_mark_back() {
+    let text = format!("{QUIET}\n[[fault]]\ncrash = {{ at = '4s', for = '10ms', node = 'n2', on = 'now' }}");
+    let mut simulation = simulation(&text, at(4_005));
+    let returns_mark = |it: &Simulation| {
+        it.world.observations().iter().find_map(|observation| match observation {
+            Observation::Sent { from, message: Message::Attested(gossip, testimony), .. } => {
+                testimony.earlier.map(|_| (*from, gossip.clone()))
+            }
+            _ => None,
+        })
+    };
+    run_to(&mut simulation, |it| returns_mark(it).is_some());
+    let (from, gossip) = returns_mark(&simulation).expect("a node has just returned a mark");
+    let forgetful = Observation::Sent { from, to: 1, message: Message::Gossip(gossip), bytes: 0 };
+    assert_eq!(judged(&simulation, &[forgetful]), ["mark-withheld"]);
+}
+
+#[test]
 fn a_layout_must_be_on_disk_before_a_node_uses_it() {
     let (mut formed, adopted) = (simulation(SMALL, at(3_000)), [Observation::Adopted { host: 0 }]);
     assert!(judged(&formed, &adopted).is_empty());
-    formed.world.host_mut(0).disk = simulation(SMALL, at(11)).world.hosts()[0].disk.clone();
+    formed.world.host_mut(0).disk = SimDisk::new();
     assert_eq!(judged(&formed, &adopted), ["layout-not-on-disk"]);
 }
 
@@ -156,6 +216,7 @@ fn gossip(simulation: &mut Simulation, change: impl Fn(&mut Gossip)) -> Observat
                 && node(simulation, 0).durable() == node(simulation, 0).appended()
             {
                 let mut gossip = gossip.clone();
+                gossip.wants_reply = true;
                 change(&mut gossip);
                 return Observation::Sent { from: 0, to: 2, message: Message::Gossip(gossip), bytes: 0 };
             }
@@ -173,7 +234,8 @@ fn a_node_must_not_deny_its_hints() {
 
 #[test]
 fn a_node_must_announce_its_hints_within_a_few_rounds() {
-    let (mut simulation, mut protocol) = (with_hints(), Protocol::new(5));
+    let mut simulation = with_hints();
+    let mut protocol = simulation.judge.protocol().clone();
     for (until, expected) in [(8_500, &[][..]), (9_950, &["hint-not-announced"])] {
         while simulation.world.now() < at(until) {
             let silent = gossip(&mut simulation, |gossip| gossip.sender.keeps_for.clear());
@@ -186,7 +248,7 @@ fn a_node_must_announce_its_hints_within_a_few_rounds() {
 #[test]
 fn a_node_must_not_report_a_remaining_hint_as_delivered() {
     let mut simulation = with_hints();
-    let honest = gossip(&mut simulation, |_| ());
+    let honest = gossip(&mut simulation, |gossip| gossip.sender.standing.sweep.delivered = 0);
     assert!(judged(&simulation, &[Observation::Started { host: 0 }, honest]).is_empty());
     let hasty = gossip(&mut simulation, |gossip| gossip.sender.standing.sweep.delivered = u32::MAX);
     assert_eq!(judged(&simulation, &[Observation::Started { host: 0 }, hasty]), ["hint-not-delivered"]);
@@ -203,9 +265,7 @@ fn a_conviction_needs_an_accusation_by_another_node() {
 
 #[test]
 fn every_replica_must_have_the_writes_below_a_new_floor() {
-    let text = "[cluster]\nnodes = 3\nsweep_every = '1s'\ngossip_every = '100ms'\nexchange_every = '200ms'\n\
-        [run]\nduration = '20s'\n[clients]\ncount = 2\nkeys = 9\nstart = '1s'\nstop = '2s'";
-    let mut simulation = simulation(text, at(1_500));
+    let mut simulation = simulation(QUIET, at(1_500));
     let floor =
         |it: &Simulation| (0..3).map(|host| (node(it, host).floor(), host)).max().expect("three nodes");
     let first =

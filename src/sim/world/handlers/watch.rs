@@ -3,6 +3,7 @@
 use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::request::Outcome;
+use crate::quorum::register::RegisterAsk;
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
 use crate::sim::world::observation::Observation;
@@ -27,6 +28,10 @@ impl World {
         let Input::Peer { from, message } = input else { return };
         if let Message::Forwarded { op, .. } = *message {
             self.observations.push(Observation::Relays { host: to, op });
+        } else if let Message::Register { key, ask, .. } = message
+            && let (RegisterAsk::Accept(_), Some(ballot)) = (&**ask, ask.ballot())
+        {
+            self.observations.push(Observation::ProposalArrived { host: to, key: key.clone(), ballot });
         } else if let Some((forwarding, from)) = message.forwarding().zip(host_of(from.node)) {
             self.observations.push(Observation::ForwardArrived { op: forwarding.op, from, to });
         }

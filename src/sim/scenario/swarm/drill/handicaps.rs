@@ -62,7 +62,7 @@ impl Handicap {
             }
             Self::RareExchange => "cluster.exchange_every = '10s'".into(),
             Self::EagerRepair => "cluster = { exchange_every = '150ms', scrub_every = '100ms' }".into(),
-            Self::Cleanup => "expect.cleanup = '600s'".into(),
+            Self::Cleanup => "expect.cleanup = '600s'\ncluster.sweep_every = '1s'".into(),
             Self::Sweeps => {
                 format!(
                     "cluster = {{ exchange_every = '150ms', sweep_every = '{}ms' }}",

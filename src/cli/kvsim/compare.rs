@@ -1,6 +1,6 @@
-//! Compares the costs of a sweep's runs with those of the same runs before a change.
+//! Compares the costs and facts of a sweep's runs with those of the same runs before a change.
 //!
-//! A bug that wastes frames or slows requests down breaks no guarantee, so every run still passes. Nor can one run reveal
+//! A bug that wastes work or disables a fallback breaks no guarantee, so every run still passes. Nor can one run reveal
 //! it: after any change, a run takes another course, and its figures rise or fall by chance. Chance is as likely to lower
 //! a figure as to raise it, though. The comparison therefore counts, for each figure, the runs in which it has risen and
 //! those in which it has fallen (a sign test), and reports a figure only if one direction clearly prevails.
@@ -18,6 +18,7 @@ use super::record::Record;
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats;
+use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::disk::Cost;
 use crate::sim::world::operation::{Class, Operation};
 
@@ -28,7 +29,7 @@ const STEP_PERCENT: u128 = 5;
 const DEVIATIONS: usize = 4;
 
 /// Returns the figures of a run for which less is better. Those that are zero are omitted.
-pub(super) fn of_run(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
+pub(super) fn costs(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
     let history = world.history();
     let failed = |class| history.iter().filter(|operation| operation.class() == class).count() as u64;
     let disks = |figure: fn(&Cost) -> u64| world.hosts().iter().map(|host| figure(&host.spent)).sum();
@@ -62,10 +63,10 @@ pub(super) fn of_run(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64
 type Columns = BTreeMap<String, Vec<u64>>;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Costs {
+pub(super) struct Profile {
     seeds: Vec<u64>,
     costs: Columns,
-    /// How often each fact occurred. More is neither better nor worse, but a change helps to explain a cost.
+    /// How often each fact occurred. More is neither better nor worse.
     facts: Columns,
 }
 
@@ -77,8 +78,8 @@ struct Shift<'a> {
     falls: usize,
 }
 
-impl Costs {
-    pub fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Costs {
+impl Profile {
+    pub fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Profile {
         let records: Vec<&Record> = records.collect();
         let columns = |figures: fn(&Record) -> &BTreeMap<String, u64>| {
             let names: BTreeSet<&String> = records.iter().flat_map(|record| figures(record).keys()).collect();
@@ -87,7 +88,7 @@ impl Costs {
             names.into_iter().map(|name| (name.clone(), column(name))).collect()
         };
         let seeds = records.iter().map(|record| record.seed).collect();
-        Costs { seeds, costs: columns(|record| &record.costs), facts: columns(|record| &record.counts) }
+        Profile { seeds, costs: columns(|record| &record.costs), facts: columns(|record| &record.counts) }
     }
 
     /// Returns JSON with one line for each figure.
@@ -110,35 +111,35 @@ fn shifts<'a>(before: &'a Columns, now: &'a Columns) -> Vec<Shift<'a>> {
     before.keys().chain(now.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(shift).collect()
 }
 
-fn tell<'a>(title: &str, shifts: impl Iterator<Item = &'a Shift<'a>>) {
-    for (at, Shift { name, rises, falls }) in shifts.enumerate() {
-        if at == 0 {
-            eprintln!("{title}");
-        }
+fn tell(title: &str, shifts: &[Shift]) {
+    if !shifts.is_empty() {
+        eprintln!("{title}");
+    }
+    for Shift { name, rises, falls } in shifts {
         eprintln!("  {name}: higher in {rises} runs, lower in {falls}");
     }
 }
 
-/// Compares a sweep's costs with the baseline at `path`. Returns false if a cost has risen. Creates the baseline file if
-/// it does not exist.
-pub(super) fn compare(path: &Path, now: &Costs) -> Result<bool, String> {
-    let Some(before) = load::baseline::<Costs>(path, || now.text())? else { return Ok(true) };
+/// Compares a sweep with the baseline at `path`, which is created if it does not exist. The verdict is `safety` if a cost
+/// has risen, as for a limit in a scenario, and `vacuous` if the runs no longer do the same things.
+pub(super) fn compare(path: &Path, now: &Profile) -> Result<Verdict, String> {
+    let Some(before) = load::baseline::<Profile>(path, || now.text())? else { return Ok(Verdict::Pass) };
+    let path = path.display();
     if before.seeds != now.seeds {
-        return Err(format!(
-            "kvsim: {} covers other runs: use the same seeds or delete the file",
-            path.display()
-        ));
+        return Err(format!("kvsim: {path} covers other runs: use the same seeds or delete the file"));
     }
     let (worse, better): (Vec<_>, Vec<_>) =
         shifts(&before.costs, &now.costs).into_iter().partition(|shift| shift.rises > shift.falls);
-    tell("Costs that have risen:", worse.iter());
-    tell("Costs that have fallen:", better.iter());
-    tell("Facts whose frequency has changed:", shifts(&before.facts, &now.facts).iter());
-    match worse.is_empty() {
-        true => eprintln!("No cost has risen since {} was written.", path.display()),
-        false => eprintln!("If this is expected, delete {} and rerun the sweep.", path.display()),
+    let facts = shifts(&before.facts, &now.facts);
+    tell("Costs that have risen:", &worse);
+    tell("Costs that have fallen:", &better);
+    tell("Facts whose frequency has changed:", &facts);
+    if worse.is_empty() && facts.is_empty() {
+        eprintln!("No cost has risen and no fact has changed its frequency since {path} was written.");
+        return Ok(Verdict::Pass);
     }
-    Ok(worse.is_empty())
+    eprintln!("If this is expected, delete {path} and rerun the sweep.");
+    Ok(if worse.is_empty() { Verdict::Vacuous } else { Verdict::Safety })
 }
 
 #[cfg(test)]

@@ -1,0 +1,119 @@
+//! [`Losses`]: checks the precautions against lost and outdated disks.
+//!
+//! A node with a new disk must not answer for a key until it has the other replicas' data, because it may be the only
+//! node that two quorums share. A node on an old copy of its disk depends on its peers to tell it so.
+
+use std::collections::BTreeMap;
+use std::format;
+
+use super::Subject;
+use crate::base::bytes::Bytes;
+use crate::base::id::{Generation, NodeId};
+use crate::causal::siblings::{Siblings, Version};
+use crate::member::gossip::{Card, Gossip};
+use crate::node::cluster::testimony::Testimony;
+use crate::node::fact::Fact;
+use crate::ring::placement::Placement;
+use crate::ring::token::slot_of;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::ghost::newest_placement;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::stable::StableStorage;
+use crate::sim::world::host::host_of;
+use crate::sim::world::observation::Observation;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Losses {
+    /// For each host whose node has started on an empty disk, the placement and the other disks at that moment.
+    wiped: BTreeMap<usize, (Placement, StableStorage)>,
+    /// The last generation of each node that has reported checking its disk against a mark.
+    checked: BTreeMap<NodeId, Generation>,
+    /// For each host and peer, the last generation of the peer to which the host has replied.
+    greeted: BTreeMap<(usize, NodeId), Generation>,
+}
+
+impl Losses {
+    pub fn started(&mut self, node: &Subject) {
+        let Subject { world, stable, host, .. } = *node;
+        if world.hosts()[host].replaced != Some(world.now()) {
+            return;
+        }
+        self.wiped.remove(&host);
+        // An old copy of a disk has a layout. Its node cannot know yet that data is missing.
+        let placement = newest_placement(world).filter(|_| node.node.placement().is_none());
+        if let Some(placement) =
+            placement.filter(|it| !it.history().is_changing() && !world.scenario().may_force())
+        {
+            self.wiped.insert(host, (placement.clone(), stable.clone()));
+        }
+    }
+
+    /// Checks that a node that has lost its disk shows every value that another replica has held ever since.
+    pub fn showed<'a>(
+        &self,
+        reply: impl Fn() -> Option<(&'a Bytes, &'a Siblings)>,
+        node: &Subject,
+    ) -> Option<Finding> {
+        let ((before, disks), (key, shown)) = (self.wiped.get(&node.host)?, reply()?);
+        let replicas = before.replicas(slot_of(key));
+        // The next layout records the new disk. After a further one, the slot may have been elsewhere.
+        let is_unmoved = node.node.placement()?.id().version <= before.id().version + 1
+            && replicas.contains(&node.node.id())
+            && node.node.replicas(key) == replicas;
+        let mut sources = replicas.iter().filter(|_| is_unmoved).filter_map(|&replica| host_of(replica));
+        sources.find_map(|host| {
+            let had = disks.clock(host, key).filter(|&had| !shown.clock().descends(had))?;
+            let source =
+                Subject::on(host, node.world, node.ghost, node.stable).filter(Subject::has_lost_nothing)?;
+            let held = source.node.reader(&node.world.hosts()[host].disk).read(key).ok()?;
+            // A register's state may yield to one with a higher ballot but a lower revision.
+            let is_missing = |it: &&Version| {
+                it.value.is_some()
+                    && had.covers(it.dot)
+                    && !shown.clock().covers(it.dot)
+                    && shown.ballot().is_none()
+            };
+            let dot = held.versions().iter().find(is_missing)?.dot;
+            let deed = format!(
+                "answered for {key:?} on a new disk, but lacked the write {dot}, which n{} has",
+                host + 1
+            );
+            Some(node.finding("answered-before-the-rebuild", Some(key), &deed).on_host(host))
+        })
+    }
+
+    /// Checks that a node's first reply to a restarted peer returns the mark that it has stored for that peer.
+    pub fn gossiped(
+        &mut self,
+        to: usize,
+        gossip: &Gossip,
+        testimony: Testimony,
+        node: Option<&Subject>,
+    ) -> Option<Finding> {
+        let Card { node: sender, generation, .. } = gossip.sender.card;
+        if testimony.has_checked {
+            self.checked.insert(sender, generation);
+        }
+        let (node, asker) = (node?, &gossip.others.first().filter(|_| !gossip.wants_reply)?.card);
+        // A reply to a frame from an earlier process only tells that process to stop.
+        let is_stale =
+            |seen: &Observation| matches!(seen, Observation::Reached { fact: Fact::StaleFrame, .. });
+        if host_of(asker.node) != Some(to) || node.world.observations().iter().any(is_stale) {
+            return None;
+        }
+        let is_first =
+            self.greeted.insert((node.host, asker.node), asker.generation) != Some(asker.generation);
+        let is_due = is_first
+            && asker.generation.count > 1
+            && testimony.earlier.is_none()
+            && self.checked.get(&asker.node) != Some(&asker.generation);
+        // Read errors can hide a mark at startup, and an unsynced write may have deleted it.
+        if !is_due || node.world.hosts()[node.host].hurt || !node.has_lost_nothing() || !node.is_synced() {
+            return None;
+        }
+        let mark = node.after_kill()?.mark(asker.node)?;
+        let deed = || format!("did not tell the restarted {} how far its log had been durable", asker.node);
+        (mark.generation.count.checked_add(1) == Some(asker.generation.count))
+            .then(|| node.finding("mark-withheld", None, &deed()).on([asker.node]))
+    }
+}
