@@ -12,7 +12,7 @@ fn root() -> &'static Path {
 
 fn patches() -> Vec<(PathBuf, String)> {
     let entries = |folder| fs::read_dir(root().join(folder)).expect("the patch directory");
-    let files = ["tests/mutants", "tests/mutants/compound"]
+    let files = ["tests/mutants", "tests/mutants/compound", "tests/mutants/exam"]
         .into_iter()
         .flat_map(entries)
         .map(|entry| entry.expect("a readable directory").path());
@@ -67,8 +67,8 @@ fn every_patch_states_what_it_breaks_and_what_detects_it() {
         assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "area {area} has no mutants");
     }
     for (file, text) in &patches {
-        let is_compound = file.parent().is_some_and(|folder| folder.ends_with("compound"));
-        let is_left_to_worlds = is_compound && field(text, "Scenarios:").is_empty();
+        let is_apart = file.parent().is_some_and(|folder| !folder.ends_with("mutants"));
+        let is_left_to_worlds = is_apart && field(text, "Scenarios:").is_empty();
         let file = file.display();
         assert!(
             !text.starts_with("---") && !text.starts_with("Area:"),
