@@ -40,7 +40,8 @@ baseline:
 # Record the coverage, costs and facts of the random worlds with which CI compares each change.
 baseline-worlds:
     rm -f sim-results/coverage.json sim-results/behaviour.json
-    cargo run --release -- swarm --seeds 0..200 --coverage sim-results/coverage.json --compare sim-results/behaviour.json
+    cargo run --release -- swarm --seeds 0..200 \
+        --coverage sim-results/coverage.json --compare sim-results/behaviour.json
 
 # Run the checks that are too slow for `just ci` (`just nightly storage` runs only the storage checks).
 nightly *part:

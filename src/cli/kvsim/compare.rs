@@ -1,9 +1,9 @@
 //! Compares the costs and facts of a sweep's runs with those of the same runs before a change.
 //!
 //! A bug that wastes work or disables a fallback breaks no guarantee, so every run still passes. Nor can one run reveal
-//! it: after any change, a run takes another course, and its figures rise or fall by chance. Chance is as likely to lower
-//! a figure as to raise it, though. The comparison therefore counts, for each figure, the runs in which it has risen and
-//! those in which it has fallen (a sign test), and reports a figure only if one direction clearly prevails.
+//! it: after any change, a run takes another course, and its figures rise or fall by chance. Chance is as likely to
+//! lower a figure as to raise it, though. The comparison therefore counts, for each figure, the runs in which it has
+//! risen and those in which it has fallen (a sign test), and reports a figure only if one direction clearly prevails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,8 +24,8 @@ use crate::sim::world::operation::{Class, Operation};
 
 /// A figure has risen or fallen in a run only if one value exceeds the other by this percentage.
 const STEP_PERCENT: u128 = 5;
-/// How far the counts of rises and falls must be apart, in standard deviations. By chance, a figure that has not changed
-/// rises this far in about one sweep in 30,000.
+/// How far the counts of rises and falls must be apart, in standard deviations. By chance, a figure that has not
+/// changed rises this far in about one sweep in 30,000.
 const DEVIATIONS: usize = 4;
 
 /// Returns the figures of a run for which less is better. Those that are zero are omitted.
@@ -120,8 +120,8 @@ fn tell(title: &str, shifts: &[Shift]) {
     }
 }
 
-/// Compares a sweep with the baseline at `path`, which is created if it does not exist. The verdict is `safety` if a cost
-/// has risen, as for a limit in a scenario, and `vacuous` if the runs no longer do the same things.
+/// Compares a sweep with the baseline at `path`, which is created if it does not exist. The verdict is `safety` if a
+/// cost has risen, as for a limit in a scenario, and `vacuous` if the runs no longer do the same things.
 pub(super) fn compare(path: &Path, now: &Profile) -> Result<Verdict, String> {
     let Some(before) = load::baseline::<Profile>(path, || now.text())? else { return Ok(Verdict::Pass) };
     let path = path.display();

@@ -200,8 +200,9 @@ pub struct Seeds {
     /// is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub coverage: Option<PathBuf>,
-    /// Compare the runs with the baseline in this file, and fail if latencies, failed requests, frames or disk work have
-    /// clearly risen, or if facts have become clearly more or less frequent. The file is created if it does not exist.
+    /// Compare the runs with the baseline in this file, and fail if latencies, failed requests, frames or disk work
+    /// have clearly risen, or if facts have become clearly more or less frequent. The file is created if it does not
+    /// exist.
     #[arg(long, value_name = "FILE")]
     pub compare: Option<PathBuf>,
     /// Write the results as JUnit XML.

@@ -127,7 +127,7 @@ fn short(result: &End, asked: &Asked) -> Option<(&'static str, String)> {
 mod tests {
     use super::*;
     use crate::causal::clock::Clock;
-    use crate::sim::judge::check::sample::Sample;
+    use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::Kind;
     use std::vec;
 
@@ -171,7 +171,8 @@ mod tests {
     #[test]
     fn only_a_replica_can_tell_that_a_key_does_not_exist() {
         let text = "[cluster]\nnodes = 5\n[run]\nduration = \"9s\"\n[clients]\ncount = 9";
-        let scenario = Scenario::read(text, "levels").expect("a valid scenario");
+        let mut scenario = Scenario::read(text, "levels").expect("a valid scenario");
+        scenario.nodes[0].cluster = CLUSTER;
         for (is_written, replicas, is_ok) in [(false, 0, false), (false, 1, true), (true, 0, true)] {
             let mut sample = Sample::default();
             if is_written {

@@ -120,8 +120,8 @@ impl Keeper {
     }
 }
 
-/// Returns whether the node's disk still holds the very same hint. A table repair may have dropped it without a trace in
-/// the log.
+/// Returns whether the node's disk still holds the very same hint. A table repair may have dropped it without a trace
+/// in the log.
 fn is_held(hint: &StableHint, node: &Subject) -> bool {
     node.stable.has_unchanged(node.host, hint)
         && node.after_kill().is_some_and(|mut store| !store.load_hints(&hint.key, &[hint.target]).is_empty())

@@ -1,7 +1,7 @@
 //! [`Floors`]: checks that a floor tells the truth, and that no replica forgets a write.
 //!
-//! A floor claims that every replica has every older write. If one of them lacks such a write, the floor makes the write
-//! look deleted. Clients notice only if they read the key before they write to it again.
+//! A floor claims that every replica has every older write. If one of them lacks such a write, the floor makes the
+//! write look deleted. Clients notice only if they read the key before they write to it again.
 
 use std::collections::BTreeMap;
 use std::format;

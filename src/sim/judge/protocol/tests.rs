@@ -1,6 +1,7 @@
 //! Each test lets a correct cluster run, and then attributes a false message to one of its nodes.
 
 use std::boxed::Box;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::vec::Vec;
 
@@ -120,6 +121,26 @@ fn a_replica_shows_what_is_on_its_disk_and_nothing_else() {
 }
 
 #[test]
+fn a_write_by_a_spare_actor_may_leave_its_node_only_after_a_sync() {
+    // While n3 is down, n1 cannot find out which writes it lost in its crash.
+    let faults = "[[fault]]\ncrash = { at = '1200ms', for = '5s', node = 'n3', on = 'now' }\n\
+        [[fault]]\ncrash = { at = '1300ms', for = '10ms', node = 'n1', on = 'now' }";
+    let mut simulation = simulation(&format!("{}\n{faults}", QUIET.replace("'2s'", "'5s'")), at(1_400));
+    let is_spare =
+        |seen: &Observation| matches!(seen, Observation::Reached { host: 0, fact: Fact::SpareActorUsed, .. });
+    run_to(&mut simulation, |it| it.world.observations().iter().any(is_spare));
+    let keys: BTreeSet<Bytes> = simulation.world.history().iter().map(|it| it.key.clone()).collect();
+    let stores = keys.into_iter().map(|key| {
+        let message = Message::Store { op: OP, siblings: stored(&simulation, &key), key, early: true };
+        Observation::Sent { from: 0, to: 1, message, bytes: 0 }
+    });
+    let stores: Vec<Observation> = stores.collect();
+    assert_eq!(judged(&simulation, &stores), ["spare-write-left-early"]);
+    run_to(&mut simulation, |it| node(it, 0).durable() == node(it, 0).appended());
+    assert!(judged(&simulation, &stores).is_empty());
+}
+
+#[test]
 fn a_promise_must_be_on_disk() {
     let (simulation, key) = with_key(true);
     let ask = Box::new(RegisterAsk::Promise(RegisterBallot::default().next()));
@@ -230,6 +251,24 @@ fn a_node_must_not_deny_its_hints() {
     let key = simulation.judge.stable.each_hint(0).next().expect("a hint").key;
     let reply = Message::Fetched { op: OP, held: Held::Hints(Arc::default()) };
     assert_eq!(replied(&simulation, 0, fetch(&key), reply), ["hint-denied"]);
+}
+
+#[test]
+fn a_node_may_acknowledge_only_a_hint_that_it_will_never_drop() {
+    let simulation = with_hints();
+    let mut outcomes = BTreeSet::new();
+    for host in 0..5 {
+        let mut store = remains::after_power_loss(&simulation.world.hosts()[host]).expect("an intact disk");
+        let hints = store.hints();
+        for (target, key, _) in hints.iter().cloned() {
+            let is_lasting = hints.iter().any(|other| other.1 == key && store.is_lasting(other.0, &key));
+            let request = Message::Hint { op: OP, target, key, siblings: Arc::default() };
+            let found =
+                replied(&simulation, host, request, Message::Hinted { op: OP, durable: true, beside: None });
+            outcomes.insert((is_lasting, found));
+        }
+    }
+    assert_eq!(outcomes, [(false, std::vec!["hint-may-expire"]), (true, Vec::new())].into());
 }
 
 #[test]
