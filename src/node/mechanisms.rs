@@ -301,7 +301,7 @@ impl Mechanisms {
         self.replica.carry_notes(ctx.disk);
         self.repair.rebuild.advance(&mut self.replica, ctx);
         self.replica.request_syncs(ctx)?;
-        self.repair.table.advance(&mut self.replica, ctx);
+        self.repair.table.advance(&mut self.repair.rebuild, &mut self.replica, ctx);
         self.replica.request_jobs(ctx);
         self.replica.note_events(ctx);
         ctx.meter.note_disk(self.replica.store.engine.is_writing_tables(), ctx.now.mono);

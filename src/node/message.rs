@@ -308,3 +308,19 @@ fn request_is_valid(request: &Request) -> bool {
     };
     key_is_valid(&request.key) && command && request.options.is_resolved()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::consistency::{Consistency, Options};
+
+    #[test]
+    fn a_forwarded_request_needs_a_valid_key_and_resolved_options() {
+        let is_valid = |key: &str, options| {
+            let command = Command::Delete { context: None };
+            request_is_valid(&Request { key: key.into(), command, options, id: None })
+        };
+        assert!(is_valid("key", Consistency::default().into()));
+        assert!(!is_valid("", Consistency::default().into()) && !is_valid("key", Options::default()));
+    }
+}

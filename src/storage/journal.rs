@@ -70,3 +70,19 @@ pub(super) fn parse_page(value: &[u8]) -> Option<((Position, Position), &[u8])> 
     let after = position.checked_sub(u32::from_le_bytes(*covered).into())?;
     Some(((Position(after), Position(position)), bytes))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_needs_both_the_next_number_and_a_link_to_the_previous_page() {
+        let journal = Journal { pages: 2, last: Position(7), ..Journal::default() };
+        let is_taken = |number, covered: u32| {
+            let value = [&10u64.to_le_bytes()[..], &covered.to_le_bytes(), b"page"].concat();
+            journal.clone().take_page(&journal.key(number), &value).is_some()
+        };
+        assert!(is_taken(2, 3));
+        assert!(!is_taken(3, 3) && !is_taken(2, 4));
+    }
+}

@@ -184,6 +184,17 @@ fn a_retried_write_does_not_reappear_after_it_was_replaced() {
     assert_eq!(values(&met), [b"newer"]);
 }
 
+#[test]
+fn a_late_attempt_is_dropped_if_the_recipient_has_replaced_another_attempt() {
+    let (mut late, mut held) = (Siblings::default(), Siblings::default());
+    late.put(named(0, 1), Some(&Clock::EMPTY), Some("twice".into()));
+    held.put(named(2, 1), Some(&Clock::EMPTY), Some("twice".into()));
+    late.drop_retried(&held);
+    assert_eq!(values(&late), [b"twice"]);
+    late.drop_retried(&put(&held, 1, held.clock(), "newer"));
+    assert!(late.versions().is_empty());
+}
+
 /// The client sent the first attempt's dot as the context of the second attempt, so the second replaced the first.
 #[test]
 fn a_retry_that_replaces_its_first_attempt_is_kept() {

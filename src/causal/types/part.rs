@@ -241,4 +241,15 @@ mod tests {
             part.with_dots(|dot| if dot.actor == actor(3) { Dot { actor: actor(1), ..dot } } else { dot });
         assert_eq!(renamed.content, PartContent::Cleared(Vec::from([cleared(1, 6, 30), cleared(2, 5, 20)])));
     }
+
+    #[test]
+    fn a_part_needs_a_valid_dot_field_and_content() {
+        let is_valid = |counter, field: usize, member: usize| {
+            let [field, member] = [field, member].map(|length| Bytes::from(alloc::vec![0; length]));
+            let (dot, content) = (Dot { counter, ..Dot::default() }, PartContent::Member(member));
+            TypedPart { dot, stamp: WallTime(1), field: Some(field), content }.is_valid()
+        };
+        assert!(is_valid(1, KEY_MAX, VALUE_MAX));
+        assert!(!is_valid(0, 1, 1) && !is_valid(1, KEY_MAX + 1, 1) && !is_valid(1, 1, VALUE_MAX + 1));
+    }
 }

@@ -311,4 +311,13 @@ mod tests {
         });
         assert_eq!(Scaling::default().load(NodeId(1), &bench.placement, &bench.view).fill, 3 * 95);
     }
+
+    #[test]
+    fn a_member_that_is_fetching_data_disturbs_the_cluster() {
+        let mut bench = Bench::new(3);
+        let load = |bench: &Bench| Scaling::default().load(NodeId(1), &bench.placement, &bench.view);
+        assert!(!load(&bench).is_disturbed);
+        bench.view.publish(Standing { transfer: Some(Default::default()), ..Standing::default() });
+        assert!(load(&bench).is_disturbed);
+    }
 }

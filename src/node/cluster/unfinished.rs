@@ -38,3 +38,25 @@ impl Unfinished {
         accepted.filter(|_| self.waited > PATIENCE + STAGGER * before().count()).cloned()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+    use crate::quorum::ballot::Ask;
+
+    #[test]
+    fn members_take_over_one_after_another() {
+        let bench = Bench::new(3);
+        let current = bench.placement.layout();
+        let next = current.next(current.n, current.members().to_vec(), [].into()).expect("a valid layout");
+        let mut vote = Vote::default();
+        vote.reply(Ballot::default(), Ask::Accept(next), true);
+        // The view lists n2 and n3 as live.
+        let waits = [2, 3].map(|me| {
+            let mut unfinished = Unfinished::default();
+            (0..99).find(|_| unfinished.round(NodeId(me), current, &vote, &bench.view).is_some())
+        });
+        assert_eq!(waits, [Some(PATIENCE), Some(PATIENCE + STAGGER)]);
+    }
+}

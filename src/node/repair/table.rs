@@ -27,6 +27,8 @@
 //!   the data is lost, and the keys can be written again. (The part of a range that is damaged on every replica almost
 //!   never contains a key. However, if a disk driver temporarily returned garbage on every node, the nodes would
 //!   discard intact data.)
+//! - **A node that is rebuilding a lost disk** does not wait for a slot that it has yet to rebuild, because the rebuild
+//!   will fetch that slot again. The rebuild cannot store a damaged key, so two such nodes would wait for each other.
 //!
 //! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
 //! cannot serve the damaged keys.
@@ -42,6 +44,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 
 use crate::node::repair::damage_age::DamageAge;
+use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::swept::Absences;
 use crate::node::replica::{Replica, fence, keyspace, pages};
@@ -117,7 +120,7 @@ impl TableRepair {
                 // be transient, so the node retries.
                 let is_awaited = || is_patient && self.may_pass && job.may_hold_last_copy(ctx);
                 if job.refetch.found().is_some()
-                    && (!job.is_answered(ctx.me(), placement, is_patient) || is_awaited())
+                    && (!job.is_answered(is_patient, replica, ctx) || is_awaited())
                 {
                     self.task = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);
@@ -193,7 +196,7 @@ impl TableRepair {
     /// Tells the engine to rewrite the damaged table once every page has arrived and no compaction is running.
     /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
     /// driver.
-    pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
+    pub fn advance(&mut self, rebuild: &mut Rebuild, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
         let is_patient = self.age.of(job.suspect.table, ctx.now.mono) < READ_ERRORS_PASS;
         if !replica.store.engine.is_suspect(job.suspect.table) {
@@ -214,7 +217,7 @@ impl TableRepair {
         {
             return; // Encoding the entries is slow, so it is skipped until the fence and the new life are durable.
         }
-        let Some(entries) = job.entries(is_patient, ctx) else { return };
+        let Some(entries) = job.entries(is_patient, replica, ctx) else { return };
         let prepare = || {
             self.reindex.prepare(&job.suspect.ranges, &entries, &mut replica.store, ctx.disk);
             fence::raise(&mut replica.store, ctx)
@@ -239,6 +242,10 @@ impl TableRepair {
             Ok(()) => {
                 ctx.fact(Fact::RewriteStarted);
                 ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
+                if is_shared && ctx.identity.loss().is_some() {
+                    // The rebuild may already have copied keys that the new table lacks.
+                    rebuild.restart();
+                }
             }
             Err(RepairError::Busy) => {}
             // The next round starts over with the remaining damage.
@@ -323,8 +330,12 @@ impl TableRepairTask {
 
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
     /// replica has sent its data for that position or reported the data as permanently lost.
-    fn is_answered(&self, me: NodeId, placement: &Placement, is_patient: bool) -> bool {
-        let mut slots = self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot));
+    fn is_answered(&self, is_patient: bool, replica: &Replica, ctx: &Context) -> bool {
+        let (me, Some(placement)) = (ctx.me(), ctx.placement) else { return false };
+        let is_rebuilt =
+            |slot| ctx.identity.loss().is_none() || replica.completeness.received().contains(slot);
+        let mut slots =
+            self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot) && is_rebuilt(slot));
         slots.all(|slot| {
             // A replica that has just gained the slot reports no damage, although it may have no data yet.
             let (new, old): (Vec<_>, Vec<_>) =
@@ -358,12 +369,11 @@ impl TableRepairTask {
     }
 
     /// Returns the replacements for the damaged entries, or `None` if the repair cannot be completed yet.
-    fn entries(&self, is_patient: bool, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
+    fn entries(&self, is_patient: bool, replica: &Replica, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
         let found = self.refetch.found()?;
-        let placement = ctx.placement?;
         // Taken together, the replicas may hold more versions of a key than the limit allows. No replica accepts such a
         // set of versions until a client has reconciled them, so the repair cannot be completed yet.
-        if !self.is_answered(ctx.me(), placement, is_patient) || !found.values().all(Siblings::is_valid) {
+        if !self.is_answered(is_patient, replica, ctx) || !found.values().all(Siblings::is_valid) {
             return None;
         }
         let entries = found.iter().filter_map(|(key, siblings)| {

@@ -39,8 +39,8 @@ impl Losses {
             return;
         }
         self.wiped.remove(&host);
-        // An old copy of a disk has a layout. Its node cannot know yet that data is missing.
-        let placement = newest_placement(world).filter(|_| node.node.placement().is_none());
+        // Only a new disk has no earlier generation. On an old copy, a node cannot know yet that data is missing.
+        let placement = newest_placement(world).filter(|_| node.node.sender().generation.count == 1);
         if let Some(placement) =
             placement.filter(|it| !it.history().is_changing() && !world.scenario().may_force())
         {
