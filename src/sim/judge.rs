@@ -240,7 +240,8 @@ impl Judge {
     /// Records the observations from the last event in `world`.
     pub fn observe(&mut self, world: &World) {
         let now = world.now();
-        if let Some(host) = self.syncing.take() {
+        self.stable.synced = self.syncing.take();
+        if let Some(host) = self.stable.synced {
             self.follow(world, host);
         }
         if world.scenario().expect.growth.is_some() {

@@ -189,6 +189,12 @@ impl<'a> Subject<'a> {
         self.node.durable() == self.node.appended()
     }
 
+    /// Returns whether a reply that the node sends now describes its disk. A reply that has waited for a sync describes
+    /// the moment at which the request arrived, and the same sync may have made later writes durable.
+    fn replies_from_disk(&self) -> bool {
+        self.is_synced() && self.stable.synced != Some(self.host)
+    }
+
     fn after_power_loss(&self) -> Option<Remains> {
         remains::after_power_loss(&self.world.hosts()[self.host])
     }

@@ -28,6 +28,8 @@ use crate::storage::Position;
 pub struct StableStorage {
     /// Clones share this list until one of them modifies it.
     disks: Arc<Vec<StableDisk>>,
+    /// The host whose sync ended in the last event.
+    pub synced: Option<usize>,
 }
 
 /// Contributes nothing to the hash, because this state is derived entirely from the world's disks.
@@ -94,7 +96,7 @@ pub fn disk_of(number: usize, hosts: &[Host]) -> usize {
 
 impl StableStorage {
     pub fn new(hosts: usize) -> StableStorage {
-        StableStorage { disks: Arc::new(std::vec![StableDisk::default(); hosts]) }
+        StableStorage { disks: Arc::new(std::vec![StableDisk::default(); hosts]), synced: None }
     }
 
     /// Discards all state and stops tracking the disks.

@@ -221,14 +221,15 @@ fn released(key: &Bytes, siblings: &Siblings, node: &Subject) -> Option<Finding>
 
 fn denied_data(key: &Bytes, node: &Subject) -> Option<Finding> {
     // An unsynced write may have removed the key.
-    node.stable.clock(node.host, key).filter(|clock| !clock.is_empty() && node.is_synced())?;
+    node.stable.clock(node.host, key).filter(|clock| !clock.is_empty() && node.replies_from_disk())?;
     let held = node.after_kill()?.load(key).filter(|held| !held.is_empty())?;
     let deed = format!("replied that it has no data for {key:?}, but its disk holds {}", held.clock());
     Some(node.finding("data-denied", Some(key), &deed))
 }
 
 fn denied_hints(key: &Bytes, node: &Subject) -> Option<Finding> {
-    let targets = Some(node.node.replicas(key)).filter(|_| node.node.keeps_hint(key) && node.is_synced())?;
+    let targets =
+        Some(node.node.replicas(key)).filter(|_| node.node.keeps_hint(key) && node.replies_from_disk())?;
     let held = Some(node.after_kill()?.load_hints(key, targets)).filter(|held| !held.is_empty())?;
     let deed = format!("replied that it has no hint for {key:?}, but its disk holds {}", held.clock());
     Some(node.finding("hint-denied", Some(key), &deed))
