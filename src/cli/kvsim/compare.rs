@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::string::{String, ToString};
+use std::string::String;
 use std::vec::Vec;
 use std::{eprintln, format};
 
@@ -15,49 +15,13 @@ use serde::{Deserialize, Serialize};
 
 use super::load;
 use super::record::Record;
-use crate::base::time::Instant;
-use crate::sim::drive::run::Ended;
-use crate::sim::report::stats;
 use crate::sim::scenario::verdict::Verdict;
-use crate::sim::world::disk::Cost;
-use crate::sim::world::operation::{Class, Operation};
 
 /// A figure has risen or fallen in a run only if one value exceeds the other by this percentage.
 const STEP_PERCENT: u128 = 5;
 /// How far the counts of rises and falls must be apart, in standard deviations. By chance, a figure that has not
 /// changed rises this far in about one sweep in 30,000.
 const DEVIATIONS: usize = 4;
-
-/// Returns the figures of a run for which less is better. Those that are zero are omitted.
-pub(super) fn costs(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
-    let history = world.history();
-    let failed = |class| history.iter().filter(|operation| operation.class() == class).count() as u64;
-    let disks = |figure: fn(&Cost) -> u64| world.hosts().iter().map(|host| figure(&host.spent)).sum();
-    let mut costs: BTreeMap<String, u64> = [
-        ("rejected operations", failed(Class::Rejected)),
-        ("unknown outcomes", failed(Class::Unknown)),
-        ("recovery time", world.now().since(Instant::ZERO + world.scenario().duration).as_millis()),
-        ("syncs", disks(|cost| cost.syncs)),
-        ("bytes read from disk", disks(|cost| cost.read_bytes)),
-        ("bytes written to disk", disks(|cost| cost.append_bytes)),
-        ("disk space", world.hosts().iter().map(|host| host.disk.used()).sum()),
-    ]
-    .map(|(name, value)| (name.to_string(), value))
-    .into();
-    for (name, is_write) in [("read", false), ("write", true)] {
-        let of_kind = history.iter().filter(|operation: &&Operation| operation.is_write() == is_write);
-        if let Some(latency) = stats::latency(of_kind) {
-            let named = [("p50", latency.p50), ("p90", latency.p90), ("p99", latency.p99)];
-            costs.extend(named.map(|(rank, nanos)| (format!("{name} latency {rank}"), nanos / 1_000)));
-        }
-    }
-    for sent in judge.spending().sent() {
-        costs.insert(format!("{} frames", sent.kind), sent.frames);
-        costs.insert(format!("{} bytes", sent.kind), sent.bytes);
-    }
-    costs.retain(|_, value| *value > 0);
-    costs
-}
 
 /// Each figure's value in each run of a sweep.
 type Columns = BTreeMap<String, Vec<u64>>;

@@ -1,18 +1,21 @@
 //! [`Record`]: the result of one run, with everything that summaries, comparisons and replays need.
 
 use std::collections::BTreeMap;
+use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare;
 use super::load::Loaded;
+use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats::{self, Classes};
 use crate::sim::report::{json, text};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
+use crate::sim::world::disk::Cost;
+use crate::sim::world::operation::{Class, Operation};
 
 /// The result of a run, fully determined by the scenario and seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +83,7 @@ impl Record {
             failed: failed.map(|check| check.name.to_string()).collect(),
             facts: facts().map(|(name, _)| name).collect(),
             counts: facts().collect(),
-            costs: compare::costs(ended),
+            costs: costs(ended),
             met: met(world),
             faults: faults.collect(),
             replay: loaded.replay_line(ended),
@@ -117,4 +120,35 @@ mod by_name {
         let name = String::deserialize(deserializer)?;
         Verdict::parse(&name).ok_or_else(|| D::Error::custom(std::format!("unknown verdict {name}")))
     }
+}
+
+/// Returns the figures of a run for which less is better. Those that are zero are omitted.
+fn costs(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
+    let history = world.history();
+    let failed = |class| history.iter().filter(|operation| operation.class() == class).count() as u64;
+    let disks = |figure: fn(&Cost) -> u64| world.hosts().iter().map(|host| figure(&host.spent)).sum();
+    let mut costs: BTreeMap<String, u64> = [
+        ("rejected operations", failed(Class::Rejected)),
+        ("unknown outcomes", failed(Class::Unknown)),
+        ("recovery time", world.now().since(Instant::ZERO + world.scenario().duration).as_millis()),
+        ("syncs", disks(|cost| cost.syncs)),
+        ("bytes read from disk", disks(|cost| cost.read_bytes)),
+        ("bytes written to disk", disks(|cost| cost.append_bytes)),
+        ("disk space", world.hosts().iter().map(|host| host.disk.used()).sum()),
+    ]
+    .map(|(name, value)| (name.to_string(), value))
+    .into();
+    for (name, is_write) in [("read", false), ("write", true)] {
+        let of_kind = history.iter().filter(|operation: &&Operation| operation.is_write() == is_write);
+        if let Some(latency) = stats::latency(of_kind) {
+            let named = [("p50", latency.p50), ("p90", latency.p90), ("p99", latency.p99)];
+            costs.extend(named.map(|(rank, nanos)| (format!("{name} latency {rank}"), nanos / 1_000)));
+        }
+    }
+    for sent in judge.spending().sent() {
+        costs.insert(format!("{} frames", sent.kind), sent.frames);
+        costs.insert(format!("{} bytes", sent.kind), sent.bytes);
+    }
+    costs.retain(|_, value| *value > 0);
+    costs
 }

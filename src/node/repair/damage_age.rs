@@ -9,6 +9,10 @@ use alloc::collections::BTreeMap;
 use crate::base::time::{Duration, Instant};
 use crate::storage::Suspect;
 
+/// How long a node waits for read errors to pass before it gives up the only copy of a block. The transfer to the new
+/// replicas waits for that block too.
+pub const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
+
 /// The damage of each table and the time at which it was first seen, by table number.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DamageAge(BTreeMap<u64, (Suspect, Instant)>);

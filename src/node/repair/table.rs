@@ -43,7 +43,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 
-use crate::node::repair::damage_age::DamageAge;
+use crate::node::repair::damage_age::{DamageAge, READ_ERRORS_PASS};
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::swept::Absences;
@@ -53,10 +53,6 @@ use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
 use crate::storage::{Position, RepairError, Suspect};
-
-/// How long a node waits for read errors to pass before it gives up the only copy of a block. The transfer to the new
-/// replicas waits for that block too.
-pub const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 
 /// The table repair in progress, if any.
 #[derive(Clone, Debug, Default, Hash)]

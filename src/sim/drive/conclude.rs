@@ -41,11 +41,8 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
         let cluster = scenario.nodes[0].cluster;
         let quorums = Quorums::of_clients(scenario);
         let mut checks = check::of_history(cluster, world.history(), Some(quorums), judge.ghost());
-        checks.extend([
-            check::nodes(scenario, judge.violations()),
-            judge.audit().check(),
-            judge.protocol().check(),
-        ]);
+        checks.push(check::nodes(scenario, judge.violations()));
+        checks.extend([judge.audit().check(), judge.protocol().check()]);
         checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
         let broken = failed(&checks);
         let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
@@ -109,7 +106,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
 
 /// Returns whether a check failed only because there was nothing to measure.
 fn is_unmeasured(check: &Check) -> bool {
-    !check.ok && check.findings.iter().all(|finding| finding.kind == expect::NOT_MEASURED)
+    !check.ok && check.findings.iter().all(|finding| finding.kind == check::finding::NOT_MEASURED)
 }
 
 /// Returns whether the disks are free of injected damage. If no client reads the damaged data, only scrubbing can find

@@ -16,7 +16,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::request::Rejection;
 use crate::sim::judge::changes::{Changes, Traffic};
-use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::check::finding::{Check, Finding, Findings, NOT_MEASURED};
 use crate::sim::judge::check::guarantee;
 use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::figures::Figures;
@@ -26,9 +26,6 @@ use crate::sim::scenario::expectation::{Availability, Expect, Limits, Served};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::Excess;
 use crate::sim::world::operation::{Class, End, Operation};
-
-/// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
-pub const NOT_MEASURED: &str = "not-measured";
 
 fn nanos(nanos: u64) -> String {
     Duration(nanos).to_string()

@@ -5,9 +5,8 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::changes::Changes;
-use super::check::finding::{Finding, Findings};
+use super::check::finding::{Finding, Findings, NOT_MEASURED};
 use super::check::staleness;
-use super::expect::NOT_MEASURED;
 use crate::base::id::ClusterId;
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::scenario::expectation::Limits;

@@ -15,6 +15,7 @@ pub mod claims;
 pub mod floors;
 pub mod losses;
 pub mod replies;
+pub mod subject;
 
 use std::format;
 
@@ -22,14 +23,13 @@ use self::claims::Claims;
 use self::floors::Floors;
 use self::losses::Losses;
 use self::replies::Replies;
-use crate::base::bytes::Bytes;
+use self::subject::Subject;
 use crate::node::cluster::testimony::Testimony;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
-use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::{Setback, StableStorage};
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
@@ -47,15 +47,6 @@ pub struct Protocol {
     frames: u64,
     broken: u8,
     findings: Findings,
-}
-
-/// A running node with an undamaged disk, and what the judge knows about it.
-pub struct Subject<'a> {
-    world: &'a World,
-    ghost: &'a Ghost,
-    stable: &'a StableStorage,
-    host: usize,
-    node: &'a Core,
 }
 
 impl Protocol {
@@ -164,52 +155,6 @@ impl Protocol {
         let looked_at =
             format!("{} frames and {} sweeps followed the rules", self.frames, self.floors.checked());
         self.findings.clone().conclude("protocol", looked_at)
-    }
-}
-
-impl<'a> Subject<'a> {
-    /// Returns `None` if the node on `host` is down or exempt.
-    fn on(host: usize, world: &'a World, ghost: &'a Ghost, stable: &'a StableStorage) -> Option<Subject<'a>> {
-        let machine = &world.hosts()[host];
-        let node = machine.node.as_ref().filter(|_| !machine.harmed && !ghost.has_second_cluster())?;
-        Some(Subject { world, ghost, stable, host, node })
-    }
-
-    /// Returns whether the node is a replica of `key`. A node that no longer is one may have removed the key.
-    fn owns(&self, key: &[u8]) -> bool {
-        self.node.replicas(key).contains(&self.node.id())
-    }
-
-    /// Returns whether no fault and no table repair has ever taken data from the node's disk.
-    fn has_lost_nothing(&self) -> bool {
-        self.ghost.lives(self.host) == Some(1)
-    }
-
-    fn is_synced(&self) -> bool {
-        self.node.durable() == self.node.appended()
-    }
-
-    /// Returns whether a reply that the node sends now describes its disk. A reply that has waited for a sync describes
-    /// the moment at which the request arrived, and the same sync may have made later writes durable.
-    fn replies_from_disk(&self) -> bool {
-        self.is_synced() && self.stable.synced != Some(self.host)
-    }
-
-    fn after_power_loss(&self) -> Option<Remains> {
-        remains::after_power_loss(&self.world.hosts()[self.host])
-    }
-
-    /// Opens the node's store with everything that the node has written to its files, whether synced or not.
-    fn after_kill(&self) -> Option<Remains> {
-        let host = &self.world.hosts()[self.host];
-        remains::after_kill(host, host.disk.clone())
-    }
-
-    /// Returns a finding about this node. `deed` continues a sentence that begins with the node's name.
-    fn finding(&self, kind: &'static str, key: Option<&Bytes>, deed: &str) -> Finding {
-        let (name, now) = (self.host + 1, self.world.now());
-        let text = format!("at {now}, n{name} {deed}");
-        Finding { key: key.cloned(), ..Finding::new(kind, text) }.on_host(self.host).at(now)
     }
 }
 

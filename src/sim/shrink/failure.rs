@@ -6,8 +6,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::sim::drive::run::Ended;
-use crate::sim::judge::check::finding::Finding;
-use crate::sim::judge::expect::NOT_MEASURED;
+use crate::sim::judge::check::finding::{Finding, NOT_MEASURED};
 use crate::sim::judge::figures::Figures;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;

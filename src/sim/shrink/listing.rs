@@ -11,8 +11,8 @@ use std::vec::Vec;
 use toml::{Table, Value};
 
 use super::failure::{Failure, LIMITS};
-use super::plan::{Plan, Redraw, entropy, list, set_span};
-use super::{counts, faults, load};
+use super::plan::{Plan, Redraw, entropy, is_generated, list, set_span};
+use super::{counts, faults};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
@@ -60,7 +60,7 @@ pub fn generated(scenario: &Scenario, text: &str, listed: &Plan) -> Option<Plan>
         list(&mut plan.table, "clients").iter_mut().zip(&scenario.clients).enumerate()
     {
         let mut table = typed.get(index).and_then(Value::as_table).cloned().unwrap_or_default();
-        if load::is_generated(&table) {
+        if is_generated(&table) {
             // The default times depend on the length of the run, which is about to change.
             set_span(&mut table, "start", Duration(known.start.0));
             set_span(&mut table, "stop", Duration(known.stop.0));

@@ -9,7 +9,7 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
-use super::plan::{Plan, list, set_span, span};
+use super::plan::{Plan, is_generated, list, set_span, span};
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
 
@@ -26,10 +26,6 @@ const CUTS: [Cut; 7] =
     [Cut::All, Cut::End(2), Cut::Start(2), Cut::Clients(2), Cut::End(4), Cut::Start(4), Cut::Clients(4)];
 /// The shortest time that a cut takes away.
 const SHORTEST: Duration = Duration::from_millis(1);
-
-pub fn is_generated(group: &Table) -> bool {
-    !group.contains_key("operations")
-}
 
 /// Returns the number of ways to lighten the plan. Not all of them need apply.
 pub fn cuts(plan: &Plan) -> usize {

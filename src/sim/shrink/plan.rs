@@ -10,7 +10,6 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
-use super::load;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
@@ -109,7 +108,7 @@ impl Plan {
         for (number, (group, operations)) in groups.filter_map(Value::as_table).zip(self.groups()).enumerate()
         {
             let mut copy = others(group, "operations");
-            if !load::is_generated(group) {
+            if !is_generated(group) {
                 let operations = kept(operations, |index| is_kept(&Part::Operation(number, index)));
                 copy.insert("operations".into(), operations.into());
             }
@@ -161,7 +160,7 @@ impl Plan {
     /// Returns whether any client group generates its operations instead of listing them (see [`load`]).
     pub fn is_generated(&self) -> bool {
         let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
-        groups.filter_map(Value::as_table).any(load::is_generated)
+        groups.filter_map(Value::as_table).any(is_generated)
     }
 
     /// Returns the number of listed operations.
@@ -285,4 +284,9 @@ fn sorted(table: &Table) -> Vec<(&String, &Value)> {
     let place = |key: &str| ORDER.iter().position(|name| *name == key).unwrap_or(ORDER.len());
     entries.sort_by_key(|(key, _)| (place(key), *key));
     entries
+}
+
+/// Returns whether a client group generates its operations instead of listing them.
+pub fn is_generated(group: &Table) -> bool {
+    !group.contains_key("operations")
 }

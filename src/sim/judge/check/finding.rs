@@ -14,6 +14,8 @@ use crate::sim::world::operation::{Kind, Operation};
 const SHOWN: usize = 3;
 /// The maximum number of findings that a check keeps. Additional findings are counted but not stored.
 const KEPT: usize = 100;
+/// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
+pub const NOT_MEASURED: &str = "not-measured";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Finding {

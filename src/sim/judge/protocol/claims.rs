@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
-use super::Subject;
+use super::subject::Subject;
 use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::member::gossip::{Gossip, News};

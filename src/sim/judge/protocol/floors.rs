@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::format;
 
-use super::Subject;
+use super::subject::Subject;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::sim::judge::check::finding::Finding;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::format;
 
-use super::Subject;
+use super::subject::Subject;
 use crate::base::bytes::Bytes;
 use crate::base::id::{Generation, NodeId};
 use crate::causal::siblings::{Siblings, Version};

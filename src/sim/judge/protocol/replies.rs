@@ -8,7 +8,7 @@ use std::format;
 use std::sync::Arc;
 use std::vec::Vec;
 
-use super::Subject;
+use super::subject::Subject;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted_queue::SortedQueue;

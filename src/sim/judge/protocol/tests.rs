@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use super::*;
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::ballot::{Accepted, RegisterBallot};
@@ -17,6 +18,7 @@ use crate::node::message::Held;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::sim::drive::simulation::Simulation;
+use crate::sim::judge::remains;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::operation::End;

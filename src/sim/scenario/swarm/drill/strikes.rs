@@ -153,9 +153,8 @@ impl Round<'_> {
             Strike::Exile => {
                 self.has_removed = true;
                 let away = self.stage.end.saturating_sub(start + 600).max(1);
-                format!(
-                    "crash = {{ {at}, for = '{away}ms', {node}, on = 'now' }}\nleave = {{ {at}, {node} }}"
-                )
+                let crash = format!("crash = {{ {at}, for = '{away}ms', {node}, on = 'now' }}");
+                format!("{crash}\nleave = {{ {at}, {node} }}")
             }
         }
     }

@@ -1,0 +1,72 @@
+//! [`Subject`]: the node that a rule examines.
+
+use std::format;
+
+use crate::base::bytes::Bytes;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::ghost::Ghost;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::{self, Remains};
+use crate::sim::judge::stable::StableStorage;
+use crate::sim::world::World;
+use crate::sim::world::face::Core;
+
+/// A running node with an undamaged disk, and what the judge knows about it.
+pub struct Subject<'a> {
+    pub world: &'a World,
+    pub ghost: &'a Ghost,
+    pub stable: &'a StableStorage,
+    pub host: usize,
+    pub node: &'a Core,
+}
+
+impl<'a> Subject<'a> {
+    /// Returns `None` if the node on `host` is down or exempt.
+    pub fn on(
+        host: usize,
+        world: &'a World,
+        ghost: &'a Ghost,
+        stable: &'a StableStorage,
+    ) -> Option<Subject<'a>> {
+        let machine = &world.hosts()[host];
+        let node = machine.node.as_ref().filter(|_| !machine.harmed && !ghost.has_second_cluster())?;
+        Some(Subject { world, ghost, stable, host, node })
+    }
+
+    /// Returns whether the node is a replica of `key`. A node that no longer is one may have removed the key.
+    pub fn owns(&self, key: &[u8]) -> bool {
+        self.node.replicas(key).contains(&self.node.id())
+    }
+
+    /// Returns whether no fault and no table repair has ever taken data from the node's disk.
+    pub fn has_lost_nothing(&self) -> bool {
+        self.ghost.lives(self.host) == Some(1)
+    }
+
+    pub fn is_synced(&self) -> bool {
+        self.node.durable() == self.node.appended()
+    }
+
+    /// Returns whether a reply that the node sends now describes its disk. A reply that has waited for a sync describes
+    /// the moment at which the request arrived, and the same sync may have made later writes durable.
+    pub fn replies_from_disk(&self) -> bool {
+        self.is_synced() && self.stable.synced != Some(self.host)
+    }
+
+    pub fn after_power_loss(&self) -> Option<Remains> {
+        remains::after_power_loss(&self.world.hosts()[self.host])
+    }
+
+    /// Opens the node's store with everything that the node has written to its files, whether synced or not.
+    pub fn after_kill(&self) -> Option<Remains> {
+        let host = &self.world.hosts()[self.host];
+        remains::after_kill(host, host.disk.clone())
+    }
+
+    /// Returns a finding about this node. `deed` continues a sentence that begins with the node's name.
+    pub fn finding(&self, kind: &'static str, key: Option<&Bytes>, deed: &str) -> Finding {
+        let (name, now) = (self.host + 1, self.world.now());
+        let text = format!("at {now}, n{name} {deed}");
+        Finding { key: key.cloned(), ..Finding::new(kind, text) }.on_host(self.host).at(now)
+    }
+}
