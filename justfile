@@ -43,6 +43,10 @@ baseline-worlds:
     cargo run --release -- swarm --seeds 0..200 \
         --coverage sim-results/coverage.json --compare sim-results/behaviour.json
 
+# Run new variations of all scenarios and regressions, and save any failures.
+vary time="10m":
+    .ci/nightly vary {{time}}
+
 # Run the checks that are too slow for `just ci` (`just nightly storage` runs only the storage checks).
 nightly *part:
     .ci/nightly {{part}}

@@ -32,7 +32,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
-      - run: .ci/nightly worlds 5h
+      - run: .ci/nightly worlds 3h
+      - run: .ci/nightly vary 2h
+        if: ${{ !cancelled() }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

@@ -10,6 +10,10 @@
 //! next write could silently discard writes that the client never saw. A cluster is identified only by its name, and
 //! the checksum is no signature, so a coordinator also checks that the clock is plausible.
 //!
+//! The version is `r` if the clock is followed by the request IDs of the values that the client has read. A retried
+//! request may have left another copy of such a value under a different dot. Without the IDs, a replica that holds only
+//! the other copy would keep it as a sibling of the client's next write.
+//!
 //! A register's token is simply its revision in decimal. It needs no checksum, because a write with the wrong revision
 //! has no effect. The two kinds of token are distinguished by their first character.
 
@@ -20,14 +24,19 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 
 use crate::base::bytes::Bytes;
 use crate::base::checksum::checksum;
-use crate::base::codec::{self, Malformed};
+use crate::base::codec::{self, Encode, Malformed};
 use crate::base::few::Few;
 use crate::base::id::ClusterId;
 use crate::causal::clock::Clock;
+use crate::causal::done::Done;
 use crate::causal::register;
+
+/// The protocol version that introduced tokens with request IDs.
+pub const REQUESTS_SINCE: u8 = 24;
 
 const PLAIN: u8 = b'c';
 const TYPED: u8 = b't';
+const WITH_REQUESTS: u8 = b'r';
 const CHECKSUM_BYTES: usize = 8;
 /// The size of the stack buffers for a token and its contents. They have room for at least six clock entries.
 const BUFFER: usize = 256;
@@ -40,6 +49,14 @@ pub fn seal(cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
 /// Returns the token for a key that holds a convergent type; see [`seal`].
 pub fn seal_typed(cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
     seal_as(TYPED, cluster, key, clock)
+}
+
+/// Like [`seal`], but the token also names the `requests` that wrote the values which the client has read.
+pub fn seal_with(cluster: ClusterId, key: &[u8], clock: &Clock, requests: &Done) -> Bytes {
+    match requests.entries().is_empty() {
+        true => seal(cluster, key, clock),
+        false => seal_as(WITH_REQUESTS, cluster, key, &(clock, requests)),
+    }
 }
 
 /// Returns whether the token was issued for a key that held a convergent type.
@@ -57,10 +74,10 @@ pub fn is_revision(token: &[u8]) -> bool {
     token.first().is_some_and(u8::is_ascii_digit)
 }
 
-fn seal_as(version: u8, cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
+fn seal_as(version: u8, cluster: ClusterId, key: &[u8], content: &impl Encode) -> Bytes {
     let mut body: Few<u8, BUFFER> = Few::new();
     body.push(version);
-    codec::encode_with(clock, |bytes| body.extend_from_slice(bytes));
+    codec::encode_with(content, |bytes| body.extend_from_slice(bytes));
     let sum = checksum(binding(cluster, key), &body);
     body.extend_from_slice(&sum.to_le_bytes());
     let mut token = Few::<u8, BUFFER>::filled(version, 1 + body.len().div_ceil(3) * 4);
@@ -80,7 +97,21 @@ pub fn open(cluster: ClusterId, key: &[u8], token: &[u8]) -> Result<Clock, Malfo
         let revision = core::str::from_utf8(token).ok().and_then(|text| text.parse().ok());
         return revision.map(register::upto).ok_or(Malformed);
     }
-    let Some((&version @ (PLAIN | TYPED), text)) = token.split_first() else { return Err(Malformed) };
+    unseal(cluster, key, token).map(|(clock, _)| clock)
+}
+
+/// Returns the requests that a token names. An invalid token names none.
+pub fn requests(cluster: ClusterId, key: &[u8], token: &[u8]) -> Done {
+    match token.first() {
+        Some(&WITH_REQUESTS) => unseal(cluster, key, token).map_or(Done::EMPTY, |(_, requests)| requests),
+        _ => Done::EMPTY,
+    }
+}
+
+fn unseal(cluster: ClusterId, key: &[u8], token: &[u8]) -> Result<(Clock, Done), Malformed> {
+    let Some((&version @ (PLAIN | TYPED | WITH_REQUESTS), text)) = token.split_first() else {
+        return Err(Malformed);
+    };
     let mut body = Few::<u8, BUFFER>::filled(version, 1 + text.len().div_ceil(4) * 3);
     let length = URL_SAFE_NO_PAD.decode_slice(text, &mut body[1..]).map_err(|_| Malformed)?;
     let at = (1 + length).checked_sub(CHECKSUM_BYTES).ok_or(Malformed)?;
@@ -88,8 +119,15 @@ pub fn open(cluster: ClusterId, key: &[u8], token: &[u8]) -> Result<Clock, Malfo
     if checksum(binding(cluster, key), body).to_le_bytes() != sum {
         return Err(Malformed);
     }
-    let clock = codec::decode::<Clock>(body.get(1..).ok_or(Malformed)?)?;
-    if clock.is_valid() { Ok(clock) } else { Err(Malformed) }
+    let content = body.get(1..).ok_or(Malformed)?;
+    let (clock, requests): (Clock, Done) = match version {
+        WITH_REQUESTS => codec::decode(content)?,
+        _ => (codec::decode(content)?, Done::EMPTY),
+    };
+    let is_valid = clock.is_valid()
+        && requests.is_valid()
+        && requests.entries().iter().all(|entry| clock.covers(entry.dot));
+    if is_valid { Ok((clock, requests)) } else { Err(Malformed) }
 }
 
 fn binding(cluster: ClusterId, key: &[u8]) -> u64 {
@@ -99,8 +137,10 @@ fn binding(cluster: ClusterId, key: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::NodeId;
-    use crate::causal::dot::{Actor, Dot};
+    use crate::base::id::{NodeId, RequestId};
+    use crate::base::time::WallTime;
+    use crate::causal::dot::{Actor, Dot, Write};
+    use crate::causal::siblings::Siblings;
 
     fn clock() -> Clock {
         let mut clock = Clock::EMPTY;
@@ -119,6 +159,18 @@ mod tests {
         let typed = seal_typed(here, b"key", &clock());
         assert_eq!(open(here, b"key", &typed), Ok(clock()));
         assert!(is_typed(&typed) && !is_typed(&token) && !is_typed(b""));
+    }
+
+    #[test]
+    fn a_token_can_name_only_the_requests_that_its_clock_covers() {
+        let mut siblings = Siblings::default();
+        let (actor, id) = (Actor { node: NodeId(1), epoch: 2 }, Some(RequestId { client: 7, number: 1 }));
+        siblings.put(Write { actor, above: 0, stamp: WallTime(5), id }, None, Some("v".into()));
+        let (here, clock, done) = (ClusterId(1), siblings.clock(), siblings.done());
+        let token = seal_with(here, b"key", clock, done);
+        assert_eq!((open(here, b"key", &token).as_ref(), &requests(here, b"key", &token)), (Ok(clock), done));
+        assert_eq!(seal_with(here, b"key", clock, &Done::EMPTY), seal(here, b"key", clock));
+        assert_eq!(open(here, b"key", &seal_with(here, b"key", &Clock::EMPTY, done)), Err(Malformed));
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl Done {
         self.add(Entry { stamp: entry.stamp.max(WallTime(above)), ..entry });
     }
 
-    fn add(&mut self, entry: Entry) {
+    pub(super) fn add(&mut self, entry: Entry) {
         if let Err(at) = self.0.binary_search(&entry) {
             self.0.insert(at, entry);
         }

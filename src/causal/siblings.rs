@@ -17,13 +17,16 @@ use crate::base::codec::{self, Decode, Encode};
 use crate::base::few::Few;
 use crate::base::id::NodeId;
 use crate::base::limits::{SIBLINGS_MERGED_BYTES_MAX, SIBLINGS_MERGED_MAX};
-use crate::base::time::WallTime;
+use crate::base::time::{Duration, WallTime};
 use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
 use crate::causal::done::{Done, Entry, Replaced};
 use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::register;
 use crate::causal::types::part::{PartContent, TypedPart};
+
+/// How far in the future the stamp of a request in a client's context may lie.
+const STAMP_LEAD_MAX: Duration = Duration::from_secs(86_400);
 
 /// A value or tombstone created by one write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -124,6 +127,13 @@ impl<V: Value> SiblingsOf<V> {
     /// Returns the recent requests stored with the key.
     pub fn done(&self) -> &Done {
         &self.done
+    }
+
+    /// Returns the recent requests whose versions have not been replaced.
+    pub fn standing_requests(&self) -> Done {
+        let mut standing = self.done.clone();
+        standing.retain(|dot| self.holds(dot));
+        standing
     }
 
     /// Returns the siblings for a key that is absent from the replica. The replica has received every write in all
@@ -476,6 +486,21 @@ impl Siblings {
     /// detected by its request ID ([`counter`](crate::causal::types::counter)).
     fn drop_replaced(&mut self) {
         self.drop_attempts(self.done.doomed(|dot| self.is_replaced(dot)));
+    }
+
+    /// Records the `requests` whose versions a write has just replaced, although this replica may never have held them.
+    /// Other attempts at these requests are dropped too.
+    pub fn note_overwritten(&mut self, requests: &Done, now: WallTime) {
+        for &entry in requests.entries() {
+            // Every replica has had the chance to record a request below the floor, and a sweep may have removed the
+            // record since. A forged stamp in the far future would get all later requests evicted at once.
+            if entry.dot.series() >= self.clock.floor()
+                && entry.stamp.0 <= now.0.saturating_add(STAMP_LEAD_MAX.0)
+            {
+                self.done.add(entry);
+            }
+        }
+        self.drop_replaced();
     }
 
     /// Drops the results of the requests for which `other` has replaced another attempt.

@@ -35,8 +35,8 @@ pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let result = match Typed::parse().command {
         Command::Run(typed) => run::run(&typed),
-        Command::Sweep(typed) => sweep::sweep(&typed.scenarios, &typed.seeds),
-        Command::Swarm(typed) => sweep::sweep(&["swarm".into()], &typed),
+        Command::Sweep(typed) => sweep::sweep(&typed.scenarios, typed.vary, &typed.seeds),
+        Command::Swarm(typed) => sweep::sweep(&["swarm".into()], false, &typed),
         Command::Merge(typed) => merge::merge(&typed),
         Command::Shrink(typed) => shrink::shrink(&typed),
         Command::Explain(typed) => explain::explain(&typed),

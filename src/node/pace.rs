@@ -99,6 +99,13 @@ impl Pace {
         pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
     }
 
+    /// Records that `node` has responded after a silence that began at `since`. The response may belong to a request
+    /// that has timed out, so the whole silence counts as its response time until another response is timed.
+    pub fn note_silence(&mut self, node: NodeId, since: Instant, now: Instant) {
+        let answered = &mut self.nodes.entry(node).or_default().punctuality.answered;
+        *answered = (since, now.since(since)).max(*answered);
+    }
+
     pub fn punctuality(&self, node: NodeId) -> Punctuality {
         self.nodes.get(&node).map(|pace| pace.punctuality).unwrap_or_default()
     }

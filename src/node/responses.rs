@@ -90,8 +90,9 @@ impl Responses {
     /// learns of the restart.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
-        if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life) && !silence.is_stopping) {
+        if let Some(&Silence { since, is_stopping: false, .. }) = self.silence(node, Some(life)) {
             self.silent.remove(&node);
+            self.reads.note_silence(node, since, now);
         }
     }
 
@@ -276,6 +277,21 @@ mod tests {
         assert!(responses.is_in_doubt(NODE, Some(LIFE)) && !responses.is_in_doubt(NODE, Some(later)));
         responses.closed(NODE, Some(later), at(30), at(500));
         assert!(responses.is_in_doubt(NODE, Some(later)) && !responses.is_in_doubt(NODE, Some(LIFE)));
+    }
+
+    #[test]
+    fn a_long_silence_leaves_a_node_overdue_until_it_is_known_to_respond_promptly() {
+        let is_overdue = |responses: &Responses, millis| {
+            responses.is_overdue(NODE, Some(LIFE), Duration::from_secs(1), at(millis))
+        };
+        let mut responses = Responses::default();
+        responses.absent(NODE, Some(LIFE), at(10), at(500));
+        let mut brief = responses.clone();
+        brief.heard(NODE, LIFE, at(200));
+        responses.heard(NODE, LIFE, at(3_000));
+        assert!(is_overdue(&responses, 3_000) && !is_overdue(&brief, 3_000));
+        responses.writes.note(NODE, at(2_999), at(3_000));
+        assert!(!is_overdue(&responses, 3_000));
     }
 
     #[test]

@@ -58,6 +58,7 @@ use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::node::cluster::decision::{Decision, DecisionStep};
+use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::request::Outcome;
 use crate::quorum::ballot::Answer;
@@ -240,8 +241,7 @@ impl Judge {
     /// Records the observations from the last event in `world`.
     pub fn observe(&mut self, world: &World) {
         let now = world.now();
-        self.stable.synced = self.syncing.take();
-        if let Some(host) = self.stable.synced {
+        if let Some(host) = self.syncing.take() {
             self.follow(world, host);
         }
         if world.scenario().expect.growth.is_some() {
@@ -266,6 +266,11 @@ impl Judge {
                 }
                 &Observation::ForwardArrived { op, from, to } => self.forwards.arrived((op, from, to), now),
                 Observation::Adopted { host } => self.adopted(world, *host),
+                &Observation::Reached { host, fact: Fact::ActorRenewed, .. }
+                    if world.hosts()[host].node.as_ref().is_some_and(|node| node.damaged_tables() > 0) =>
+                {
+                    self.ghost.note_preparation(host);
+                }
                 Observation::Lost { .. }
                 | Observation::Reached { .. }
                 | Observation::ProposalArrived { .. }
@@ -474,7 +479,9 @@ impl Judge {
     }
 
     fn stepped(&mut self, world: &World, host: usize, dropped_hints: u64) {
-        let upto = world.hosts()[host].node.as_ref().map(Core::appended).unwrap_or_default();
+        let node = world.hosts()[host].node.as_ref();
+        let upto = node.map(Core::appended).unwrap_or_default();
+        self.stable.durable[host] = node.map(Core::durable).unwrap_or_default();
         let after = core::mem::replace(&mut self.appended[host], upto);
         if dropped_hints > 0 {
             self.hint_ledger.dropped(host, Drops { after, upto, hints: dropped_hints });

@@ -107,6 +107,15 @@ struct Scrubbing {
     work: Work,
 }
 
+/// The stages in the cycle of verifying the manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum ManifestScrub {
+    /// The manifest was last verified this many calls to [`Engine::scrub`] ago.
+    Aged(u32),
+    Running(JobId),
+    Damaged,
+}
+
 /// A manifest edit that is not yet durable.
 #[derive(Clone, Debug, Hash)]
 struct PendingEdit {
@@ -148,6 +157,7 @@ pub struct Engine {
     pending: VecDeque<PendingEdit>,
     compaction: Option<Compaction>,
     scrub: Option<Scrubbing>,
+    manifest_scrub: ManifestScrub,
     /// The file numbers of the tables that [`Engine::scrub_all`] has yet to scrub.
     unscrubbed: Vec<u64>,
     /// The file number of the most recently scrubbed table.
@@ -211,6 +221,7 @@ impl Engine {
             pending: VecDeque::new(),
             compaction: None,
             scrub: None,
+            manifest_scrub: ManifestScrub::Aged(0),
             unscrubbed: Vec::new(),
             scrubbed,
             scrubs_until: next_file,

@@ -101,13 +101,14 @@ impl Manifest {
         &mut self,
         snapshot: &[ManifestEdit],
         temps: [FileName; 2],
+        renews_current: bool,
         disk: &mut dyn Disk,
     ) -> Result<(), DiskError> {
         assert_eq!(self.durable, self.appended, "only a durable manifest can be rewritten");
         let (next, bytes) = Manifest::encode(self.file(), snapshot);
         let mut files = alloc::vec![(temps[0], self.file(), bytes)];
         // At no point may `current` demand more edits than the manifest has.
-        if next.pinned != self.pinned {
+        if renews_current || next.pinned != self.pinned {
             files.insert(usize::from(next.pinned > self.pinned), (temps[1], CURRENT, next.current()));
         }
         self.switch_to(next, &files, disk).map(drop)

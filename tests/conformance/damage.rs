@@ -464,6 +464,22 @@ fn a_store_that_restarts_often_does_not_always_scrub_the_same_table() {
 }
 
 #[test]
+fn a_running_store_replaces_a_damaged_manifest_before_it_needs_it() {
+    for kind in [FileKind::Manifest, FileKind::Current] {
+        let (mut store, history) = filled();
+        let files = store.disk.list().expect("the disk works");
+        let file = files.into_iter().find(|file| file.kind == kind).expect("such a file");
+        assert!(store.disk.flip_bit(file, 80));
+        assert!(Store::open(small(), store.disk.clone()).is_err());
+        for _ in 0..64 {
+            store.engine.scrub();
+            store.pump().expect("the disk works");
+        }
+        history.check(&mut Store::must_open(small(), store.disk));
+    }
+}
+
+#[test]
 fn a_quiet_store_does_not_keep_its_log_for_ever() {
     let mut store = Store::must_open(small(), SimDisk::new());
     store.put("key", Some("value"));

@@ -58,6 +58,29 @@ fn a_sweep_gives_the_same_result_with_any_number_of_threads() {
 }
 
 #[test]
+fn a_variation_from_a_sweep_can_be_run_again_and_written_out() {
+    let folder = Folder::new("vary");
+    let [_, idle] = scenarios(&folder);
+    let known = "sim-results/regressions/cut-off-by-a-new-layout.toml";
+    assert_eq!(sweep(&folder, "none", &["--vary", known, "--seeds", "1..3"]).0, 2);
+    let (code, table) =
+        sweep(&folder, "ledger", &["--vary", known, text(&idle), "--seeds", "1..3", "--jobs", "1"]);
+    assert_eq!(code, 0, "a variation need not demonstrate anything: {table}");
+    let ledger = fs::read_to_string(folder.0.join("ledger")).expect("a ledger");
+    let runs: Vec<Value> =
+        ledger.lines().skip(1).map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let [_, run] = &runs[..] else { panic!("two runs: {ledger}") };
+    let replay = run["replay"].as_str().expect("a command").split(' ').skip(1);
+    let again = json(&kvsim(replay.chain(["--json", "--out", text(&folder.0)])));
+    let written = json(&kvsim(["run", text(&folder.0.join("scenario.toml")), "--seed", "2", "--json"]));
+    let original = json(&kvsim(["run", text(&idle), "--seed", "2", "--json"]));
+    assert_eq!(
+        [&again, &written, &original].map(|it| it["trace_hash"] == run["trace_hash"]),
+        [true, true, false]
+    );
+}
+
+#[test]
 fn a_sweep_ends_with_a_table_and_a_replay_command_for_each_failure() {
     let folder = Folder::new("table");
     let [good, idle] = scenarios(&folder);

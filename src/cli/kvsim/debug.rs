@@ -25,9 +25,9 @@ use crate::sim::debug::{Reply, address};
 const FAILED: u8 = 1;
 
 pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
-    let loaded = load::scenario(&typed.scenario)?;
+    let loaded = load::subject(&typed.subject)?;
     let seed = loaded.seed(typed.seed).ok_or_else(|| {
-        let path = load::quoted(&loaded.path);
+        let path = loaded.argument();
         format!("kvsim: which run do you want to debug? Add its seed: kvsim debug {path} --seed 42")
     })?;
     let loaded = loaded.for_seed(seed)?;

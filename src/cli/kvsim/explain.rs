@@ -52,12 +52,12 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
 /// Returns the run to explain. If the given run fails and generates many operations, returns the smallest run that
 /// fails in the same way, along with the command that reproduces the original.
 fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String> {
-    let loaded = load::scenario(&typed.scenario)?;
+    let loaded = load::subject(&typed.subject)?;
     let seed = loaded.seed(typed.seed).ok_or_else(|| {
         format!(
             "kvsim: which run do you want to explain? Add the seed of a failing run, such as --seed 42\n\n    \
              kvsim sweep {} --seeds 0..100    # finds failing seeds",
-            load::quoted(&loaded.path)
+            loaded.argument()
         )
     })?;
     let loaded = loaded.for_seed(seed)?.into_owned();

@@ -36,7 +36,7 @@ pub(super) struct Head {
 pub(super) struct Source {
     pub path: String,
     pub name: String,
-    /// The checksum of the scenario file.
+    /// The checksum of the scenario file, which also reflects `--vary`.
     pub text: String,
 }
 
@@ -53,7 +53,7 @@ impl Head {
         let source = |loaded: &Loaded| Source {
             path: loaded.path.display().to_string(),
             name: loaded.scenario.name.0.clone(),
-            text: json::hash(checksum(0, loaded.text.as_bytes())),
+            text: json::hash(checksum(loaded.varies.into(), loaded.text.as_bytes())),
         };
         let scenarios = scenarios.iter().map(source).collect();
         Ok(Head { build: build()?, scenarios, seeds, shard })

@@ -11,9 +11,11 @@ use std::{eprintln, format, string::ToString};
 use serde::de::DeserializeOwned;
 
 use super::terminal;
+use super::typed::Subject;
 use crate::sim::debug::address;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::Setting;
+use crate::sim::scenario::swarm::variation;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::scenario::{Regression, Scenario, swarm};
 
@@ -36,6 +38,8 @@ pub(super) struct Loaded {
     /// The scenario. The `regression` table is omitted because it must not affect the run or its hashes.
     pub scenario: Arc<Scenario>,
     pub regression: Option<Regression>,
+    /// Whether each seed selects a [variation] of the scenario.
+    pub varies: bool,
 }
 
 /// Returns the contents of the scenario file at `path`, or an error message. `path` may also be a scenario name.
@@ -53,6 +57,11 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     }
     // Generating the scenario for one seed is enough to validate the file.
     Ok(Loaded { text: text.clone(), ..read(path, draw(path, &text, 0)?)? })
+}
+
+/// Returns the scenario that a command is about.
+pub(super) fn subject(typed: &Subject) -> Result<Loaded, String> {
+    Ok(scenario(&typed.scenario)?.varied_if(typed.vary))
 }
 
 /// Returns the path of the scenario called `name`. Returns `None` if there is no such scenario, or if `name` is already
@@ -90,7 +99,7 @@ pub(super) fn read(path: &Path, text: String) -> Result<Loaded, String> {
     let mut scenario =
         Scenario::read(&text, &name).map_err(|wrong| wrong.render(&path.display().to_string(), &text))?;
     let regression = scenario.regression.take();
-    Ok(Loaded { path: path.into(), text, scenario: Arc::new(scenario), regression })
+    Ok(Loaded { path: path.into(), text, scenario: Arc::new(scenario), regression, varies: false })
 }
 
 fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {
@@ -98,17 +107,27 @@ fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {
 }
 
 impl Loaded {
+    pub fn varied_if(self, varies: bool) -> Loaded {
+        Loaded { varies, ..self }
+    }
+
     /// Returns the seed given on the command line, falling back to the file's regression seed. If the run does
     /// not depend on the seed, any will do.
     pub fn seed(&self, typed: Option<u64>) -> Option<u64> {
         let recorded = self.regression.as_ref().map(|regression| regression.seed);
-        typed.or(recorded).or((!self.scenario.needs_seed()).then_some(0))
+        let implied = recorded.or((!self.scenario.needs_seed()).then_some(0));
+        typed.or(implied.filter(|_| !self.varies))
+    }
+
+    /// Returns the arguments that select the scenario.
+    pub fn argument(&self) -> String {
+        format!("{}{}", quoted(&self.path), if self.varies { " --vary" } else { "" })
     }
 
     /// Returns the arguments that select the run with `seed`. The seed is omitted if the file implies it.
     pub fn arguments(&self, seed: u64) -> String {
-        let path = quoted(&self.path);
-        if self.seed(None) == Some(seed) { path } else { format!("{path} --seed {seed}") }
+        let scenario = self.argument();
+        if self.seed(None) == Some(seed) { scenario } else { format!("{scenario} --seed {seed}") }
     }
 
     /// Returns the command line that reproduces a run.
@@ -124,12 +143,18 @@ impl Loaded {
         Setting { replay: self.replay_line(ended), wall_ns, width: terminal::width() }
     }
 
-    /// Returns the scenario for a seed. Only a file with `draw = true` yields a different scenario for each seed.
+    /// Returns the scenario for a seed. It depends on the seed only if it varies or if its file has a `draw` key.
     pub fn for_seed(&self, seed: u64) -> Result<Cow<'_, Loaded>, String> {
-        if !swarm::is_drawn(&self.text) {
+        let is_drawn = swarm::is_drawn(&self.text);
+        if !is_drawn && !self.varies {
             return Ok(Cow::Borrowed(self));
         }
-        read(&self.path, draw(&self.path, &self.text, seed)?).map(Cow::Owned)
+        let mut text = if is_drawn { draw(&self.path, &self.text, seed)? } else { self.text.clone() };
+        if self.varies {
+            let name = self.path.display().to_string();
+            text = variation::vary(&text, seed).map_err(|wrong| wrong.render(&name, &text))?;
+        }
+        Ok(Cow::Owned(read(&self.path, text)?.varied_if(self.varies)))
     }
 }
 

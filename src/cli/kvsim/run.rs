@@ -22,7 +22,7 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 
 pub(super) fn run(typed: &Run) -> Result<u8, String> {
-    let loaded = load::scenario(&typed.scenario)?;
+    let loaded = load::subject(&typed.subject)?;
     let seed = loaded.seed(typed.seed).unwrap_or_else(new_seed);
     let loaded = loaded.for_seed(seed)?;
     let bar = progress_bar(&loaded.scenario);

@@ -35,9 +35,9 @@ const TOLD: usize = 60;
 const COMMENT_WIDTH: usize = 118;
 
 pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
-    let loaded = load::scenario(&typed.scenario)?;
+    let loaded = load::subject(&typed.subject)?;
     let seed = loaded.seed(typed.seed).ok_or_else(|| {
-        let path = load::quoted(&loaded.path);
+        let path = loaded.argument();
         format!(
             "kvsim: which run do you want to shrink? Add the seed of a failing run, such as --seed 42\n\n    \
              kvsim sweep {path} --seeds 0..100    # finds failing seeds"
@@ -108,7 +108,7 @@ fn target(loaded: &Loaded, ended: &Ended) -> Result<Failure, String> {
             "kvsim: nothing to shrink, because the verdict is {}: only safety and liveness failures can \
              be shrunk\n\n    kvsim sweep {} --seeds 0..100    # finds failing seeds",
             ended.verdict,
-            load::quoted(&loaded.path)
+            loaded.argument()
         ));
     };
     if !failure.can_be_shrunk() {

@@ -21,11 +21,11 @@ use super::summary::Summary;
 use super::typed::Seeds;
 use super::{ci, compare, coverage, save};
 use crate::sim::drive::run;
+use crate::sim::scenario::swarm::variation;
 use crate::sim::scenario::verdict::Verdict;
 
-pub(super) fn sweep(scenarios: &[PathBuf], typed: &Seeds) -> Result<u8, String> {
-    let scenarios: Vec<Loaded> =
-        scenarios.iter().map(|path| load::scenario(path)).collect::<Result<_, _>>()?;
+pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8, String> {
+    let scenarios = load_all(paths, varies)?;
     let plan = Plan::new(typed, scenarios.len());
     if plan.runs() == 0 {
         return Err(format!("kvsim: shard {}/{} has no seeds", plan.shard, plan.shards));
@@ -71,6 +71,19 @@ pub(super) fn sweep(scenarios: &[PathBuf], typed: &Seeds) -> Result<u8, String> 
         }
     }
     Ok(verdict.exit_code())
+}
+
+fn load_all(paths: &[PathBuf], varies: bool) -> Result<Vec<Loaded>, String> {
+    let load = |path: &PathBuf| Ok(load::scenario(path)?.varied_if(varies));
+    let mut scenarios = paths.iter().map(load).collect::<Result<Vec<_>, String>>()?;
+    scenarios.retain(|it| !varies || variation::suits(&it.scenario, it.regression.as_ref()));
+    match scenarios.is_empty() {
+        true => {
+            Err("kvsim: nothing to run: --vary skips known failures and scenarios with a `force` fault"
+                .into())
+        }
+        false => Ok(scenarios),
+    }
 }
 
 /// The runs of a sweep in order: all scenarios with the first seed, then all scenarios with the next, and so on. That

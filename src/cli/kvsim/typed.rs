@@ -35,6 +35,8 @@ pub enum Command {
     /// Find the smallest run that fails in the same way as a given run, and save it as a regression.
     Shrink(Shrink),
     /// Show which events led to a failure and which of them were necessary to cause it.
+    ///
+    /// A run with many operations is shrunk first (see `kvsim shrink`).
     Explain(Explain),
     /// Step forwards and backwards through a run, inspect it, and change what happens next.
     Debug(Debug),
@@ -50,10 +52,20 @@ pub enum Command {
     Schema,
 }
 
+/// The arguments that select a scenario.
 #[derive(Debug, Args)]
-pub struct Run {
+pub struct Subject {
     /// The scenario: a TOML file, or the name of a file in the `scenarios` directory.
     pub scenario: PathBuf,
+    /// Use the variation of the scenario that the seed selects (see `kvsim sweep --vary`).
+    #[arg(long)]
+    pub vary: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Run {
+    #[command(flatten)]
+    pub subject: Subject,
     /// The seed for all random decisions [default: the regression file's seed, or else a random one].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -85,8 +97,8 @@ pub struct Run {
 
 #[derive(Debug, Args)]
 pub struct Shrink {
-    /// The scenario: a TOML file, or the name of a file in the `scenarios` directory.
-    pub scenario: PathBuf,
+    #[command(flatten)]
+    pub subject: Subject,
     /// The seed of the failing run [default: the regression file's seed].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -99,9 +111,8 @@ pub struct Shrink {
 
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// The scenario: a TOML file, or the name of a file in the `scenarios` directory. A run with many operations is
-    /// shrunk first (see `kvsim shrink`).
-    pub scenario: PathBuf,
+    #[command(flatten)]
+    pub subject: Subject,
     /// The seed of the failing run [default: the regression file's seed].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -120,8 +131,8 @@ pub struct Explain {
 
 #[derive(Debug, Args)]
 pub struct Debug {
-    /// The scenario: a TOML file, or the name of a file in the `scenarios` directory.
-    pub scenario: PathBuf,
+    #[command(flatten)]
+    pub subject: Subject,
     /// The seed of the run [default: the regression file's seed].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -162,6 +173,10 @@ pub struct Sweep {
     /// The scenario files (TOML).
     #[arg(required = true, value_name = "SCENARIO")]
     pub scenarios: Vec<PathBuf>,
+    /// Let each seed edit the scenarios: move, add or replace a few faults and operations. Expectations are ignored.
+    /// Known failures and scenarios with a `force` fault are skipped.
+    #[arg(long)]
+    pub vary: bool,
     #[command(flatten)]
     pub seeds: Seeds,
 }

@@ -43,7 +43,7 @@ pub const WHOLE: &[u8] = &[NOTE, b'w', b'h', b'o', b'l', b'e'];
 pub const UNPROVEN: &[u8] = &[NOTE, b'u', b'n', b'p', b'r', b'o', b'v', b'e', b'n'];
 
 /// The engine keys of the notes that no other replica can restore.
-pub const IRREPLACEABLE: [&[u8]; 5] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN];
+pub const IRREPLACEABLE: [&[u8]; 7] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS];
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 

@@ -129,6 +129,11 @@ impl Changes {
                 traffic.held += size(key, held);
                 traffic.kept += if before.owns(*node, slot) { size(key, held) } else { 0 };
             }
+            // An operator has given up most of the slot's old replicas, so the transfer has not waited for them.
+            let lost = before.replicas(slot).iter().filter(|&&node| after.layout().is_lost(node)).count();
+            if 2 * lost > before.replicas(slot).len() {
+                continue;
+            }
             finding = finding.or_else(|| {
                 writes.into_iter().find_map(|write| {
                     let lacking = lacking(quorum_dot(write, world)?, &copies, disks.floor);

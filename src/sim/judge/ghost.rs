@@ -76,7 +76,7 @@ pub struct Ghost {
     bad_disks: BTreeSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
     /// repair.
-    renewals: BTreeMap<usize, usize>,
+    renewals: BTreeMap<usize, Renewals>,
     /// The times, in ascending order, at which replicas with incomplete data acknowledged writes.
     blind_acks: Vec<Instant>,
     /// The times at which clusters were founded. A founder that has lost its disk may found a second cluster.
@@ -97,6 +97,13 @@ pub struct Ghost {
     /// The number of disks that were too badly damaged for a node to start and were replaced with empty ones.
     pub replaced: u64,
     pub steady: SteadyPeriods,
+}
+
+/// A node's table repairs. A repair may be abandoned between its preparation and its rewrite.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Renewals {
+    preparations: usize,
+    rewrites: usize,
 }
 
 impl Ghost {
@@ -182,12 +189,18 @@ impl Ghost {
     }
 
     pub fn note_renewal(&mut self, node: usize) {
-        *self.renewals.entry(node).or_default() += 1;
+        self.renewals.entry(node).or_default().rewrites += 1;
+    }
+
+    /// Records that a node with a damaged table has begun a new life, as it must before it rewrites the table.
+    pub fn note_preparation(&mut self, node: usize) {
+        self.renewals.entry(node).or_default().preparations += 1;
     }
 
     /// Returns the number of lives that a node may have had, or `None` if damage to its disk makes this unpredictable.
     pub fn lives(&self, node: usize) -> Option<usize> {
-        (!self.bad_disks.contains(&node)).then(|| 1 + self.renewals.get(&node).unwrap_or(&0))
+        let renewals = self.renewals.get(&node).map_or(0, |it| it.rewrites.max(it.preparations));
+        (!self.bad_disks.contains(&node)).then_some(1 + renewals)
     }
 
     pub fn note_stopped(&mut self, host: usize, now: Instant) {

@@ -28,8 +28,8 @@ use crate::storage::Position;
 pub struct StableStorage {
     /// Clones share this list until one of them modifies it.
     disks: Arc<Vec<StableDisk>>,
-    /// The host whose sync ended in the last event.
-    pub synced: Option<usize>,
+    /// The durable position of each node after its last completed step.
+    pub durable: Vec<Position>,
 }
 
 /// Contributes nothing to the hash, because this state is derived entirely from the world's disks.
@@ -96,7 +96,8 @@ pub fn disk_of(number: usize, hosts: &[Host]) -> usize {
 
 impl StableStorage {
     pub fn new(hosts: usize) -> StableStorage {
-        StableStorage { disks: Arc::new(std::vec![StableDisk::default(); hosts]), synced: None }
+        let disks = Arc::new(std::vec![StableDisk::default(); hosts]);
+        StableStorage { disks, durable: std::vec![Position::default(); hosts] }
     }
 
     /// Discards all state and stops tracking the disks.

@@ -27,6 +27,7 @@ mod selective;
 mod siege;
 mod spares;
 mod storm;
+pub mod variation;
 
 use std::string::String;
 

@@ -4,14 +4,17 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Compaction, Engine, EngineStatus, JobId, PendingEdit, Purpose, SyncRequest, SyncTicket, Work};
+use super::{
+    Compaction, Engine, EngineStatus, JobId, ManifestScrub, PendingEdit, Purpose, SyncRequest, SyncTicket,
+    Work,
+};
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::storage::compaction::pick::{self, Choice};
 use crate::storage::error::{Operation, Poisoned};
 use crate::storage::job::Job;
 use crate::storage::job::progress::{JobError, JobResult};
 use crate::storage::levels::ManifestEdit;
-use crate::storage::manifest;
+use crate::storage::manifest::{self, Current};
 use crate::storage::table::TableMeta;
 
 /// The number of log bytes that [`Engine::shorten_log`] may leave for recovery to replay.
@@ -20,6 +23,9 @@ const REPLAY_BYTES: u64 = 16 << 20;
 /// The number of scrub intervals after which the memtable is flushed even if it is small. Nothing reads a log until the
 /// next start, when the memtable is gone, so damage to the log of a quiet store would otherwise go unrepaired.
 const LOG_AGE_MAX: u32 = 16;
+
+/// The number of scrub intervals after which the manifest is verified again.
+const MANIFEST_AGE_MAX: u32 = 64;
 
 impl Engine {
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
@@ -30,6 +36,9 @@ impl Engine {
             EngineStatus::Open => {}
             EngineStatus::Closed => return Ok(None),
             EngineStatus::Poisoned(poisoned) => return Err(poisoned),
+        }
+        if self.manifest_scrub == ManifestScrub::Damaged {
+            self.renew_manifest(disk)?;
         }
         if self.wal.is_idle() {
             self.write_page();
@@ -78,23 +87,28 @@ impl Engine {
             self.manifest.synced(covered);
             self.confirm_ingestion(disk)?;
             self.install(disk);
-            self.shorten_manifest(disk)?;
+            self.renew_manifest(disk)?;
         }
         Ok(())
     }
 
-    /// Replaces a long manifest with a snapshot, because it would otherwise grow until the next restart. This blocks on
-    /// a few syncs, but it happens only after the edits have grown to the size of a memtable.
-    fn shorten_manifest(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
+    /// Replaces a long or damaged manifest with a snapshot. This blocks on a few syncs, but a manifest counts as long
+    /// only once its edits have grown to the size of a memtable. If the disk is full, the next scrub tries again.
+    fn renew_manifest(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let is_idle = self.manifest.durable() == self.manifest.appended();
-        if !is_idle || !self.manifest.is_overgrown(self.config.memtable_bytes) || !disk.responds() {
+        let is_damaged = self.manifest_scrub == ManifestScrub::Damaged;
+        let is_due = is_damaged || self.manifest.is_overgrown(self.config.memtable_bytes);
+        if !is_idle || !is_due || !disk.responds() {
             return Ok(());
+        }
+        if is_damaged {
+            self.manifest_scrub = ManifestScrub::Aged(0);
         }
         let first = self.take_files(2).start;
         let temps = [first, first + 1].map(|number| FileName::new(FileKind::Temp, number));
         let rest = ManifestEdit { damaged: self.damaged.iter().copied().collect(), ..self.empty_edit() };
         let snapshot = manifest::snapshot(&self.levels, &rest, self.config.edit_tables);
-        let rewritten = self.manifest.rewrite(&snapshot, temps, disk);
+        let rewritten = self.manifest.rewrite(&snapshot, temps, is_damaged, disk);
         rewritten.map_err(|why| self.poison(Operation::Append(self.manifest.file()), why))
     }
 
@@ -177,7 +191,15 @@ impl Engine {
         }
         let writes = self.reserve.takes_jobs() && !self.jobs_paused;
         let job = if writes { self.poll_flush().or_else(|| self.poll_compaction()) } else { None };
-        job.or_else(|| self.poll_scrub())
+        job.or_else(|| self.poll_scrub()).or_else(|| self.poll_manifest_scrub())
+    }
+
+    fn poll_manifest_scrub(&mut self) -> Option<(JobId, Job)> {
+        let ManifestScrub::Aged(MANIFEST_AGE_MAX..) = self.manifest_scrub else { return None };
+        let id = self.take_job_id();
+        self.manifest_scrub = ManifestScrub::Running(id);
+        let expected = Current { manifest: self.manifest.file().number, edits: self.manifest.durable() };
+        Some((id, Job::scrub_manifest(expected)))
     }
 
     fn poll_scrub(&mut self) -> Option<(JobId, Job)> {
@@ -297,6 +319,10 @@ impl Engine {
                 }
                 self.note_damage(output.damaged, disk);
             }
+            Ok(())
+        } else if self.manifest_scrub == ManifestScrub::Running(id) {
+            let is_damaged = result.is_ok_and(|output| output.has_damage());
+            self.manifest_scrub = if is_damaged { ManifestScrub::Damaged } else { ManifestScrub::Aged(0) };
             Ok(())
         } else {
             Ok(())

@@ -9,7 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Compaction, Engine, EngineStatus, Purpose, Scrubbing, Work};
+use super::{Compaction, Engine, EngineStatus, ManifestScrub, Purpose, Scrubbing, Work};
 use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError};
 use crate::storage::compaction::merge::{Merge, MergeSource};
@@ -220,6 +220,9 @@ impl Engine {
     /// if a scrub is in progress. The interval between calls determines how long damage can go undetected.
     pub fn scrub(&mut self) {
         self.log_age = self.log_age.saturating_add(u32::from(!self.active.is_empty()));
+        if let ManifestScrub::Aged(age) = &mut self.manifest_scrub {
+            *age = age.saturating_add(1);
+        }
         if self.scrub.is_none() {
             let by_number = |table: &&Arc<TableMeta>| table.number;
             let is_left =

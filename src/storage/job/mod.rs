@@ -18,6 +18,7 @@ use crate::storage::config::Config;
 use crate::storage::job::progress::{JobResult, Progress};
 use crate::storage::job::scrub::Scrub;
 use crate::storage::job::write::{IngestInput, RepairInput, WriteJob};
+use crate::storage::manifest::Current;
 use crate::storage::memtable::Memtable;
 use crate::storage::table::TableMeta;
 use crate::storage::wal::Position;
@@ -30,6 +31,7 @@ pub struct Job(Task);
 enum Task {
     Write(Box<WriteJob>),
     Scrub(Scrub),
+    ScrubManifest(Current),
 }
 
 impl Job {
@@ -64,6 +66,11 @@ impl Job {
         Job(Task::Scrub(Scrub::new(table)))
     }
 
+    /// Returns a job that verifies `current`, and the edits that are `expected` in the manifest.
+    pub(super) fn scrub_manifest(expected: Current) -> Job {
+        Job(Task::ScrubManifest(expected))
+    }
+
     /// Runs one slice of the job, reading and writing about `budget` bytes (at least 1). A slice never ends in the
     /// middle of a block. The slice that completes a table also writes the table's filter and index.
     pub fn step(&mut self, disk: &mut dyn Disk, budget: u32) -> Progress {
@@ -71,6 +78,7 @@ impl Job {
         match &mut self.0 {
             Task::Write(write) => write.step(disk, budget),
             Task::Scrub(scrub) => scrub.step(disk, budget),
+            Task::ScrubManifest(expected) => Progress::Done(Ok(scrub::manifest(*expected, disk))),
         }
     }
 
@@ -89,7 +97,7 @@ impl Job {
     pub fn synced(&mut self, result: Result<(), DiskError>) {
         match &mut self.0 {
             Task::Write(write) => write.synced(result),
-            Task::Scrub(_) => {}
+            Task::Scrub(_) | Task::ScrubManifest(_) => {}
         }
     }
 }

@@ -3,13 +3,15 @@
 //! (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008).
 //!
 //! A damaged filter only slows down reads, so the engine rewrites the affected table without help from other replicas.
+//! The same goes for the manifest, whose damage would otherwise keep the store from opening.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, FileKind, FileName};
 use crate::storage::error::ReadError;
 use crate::storage::job::progress::{JobOutput, Progress};
+use crate::storage::manifest::{self, CURRENT, Current};
 use crate::storage::table::TableMeta;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::{self, BlockSpan};
@@ -53,4 +55,15 @@ impl Scrub {
         }
         Progress::More
     }
+}
+
+/// Verifies `current` and the manifest. If the engine replaces them meanwhile, they may seem damaged, which costs only
+/// another rewrite.
+pub fn manifest(expected: Current, disk: &mut dyn Disk) -> JobOutput {
+    let file = FileName::new(FileKind::Manifest, expected.manifest);
+    [CURRENT, file].into_iter().for_each(|file| disk.evict(file));
+    let is_intact =
+        matches!(manifest::read_current(disk), Ok(Some(_))) && manifest::read(expected, disk).is_ok();
+    let damaged = (!is_intact).then_some(ReadError { file, offset: 0 }).into_iter().collect();
+    JobOutput { damaged, ..JobOutput::default() }
 }

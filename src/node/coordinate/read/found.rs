@@ -1,12 +1,14 @@
 //! Converts the siblings found by a read into the outcome returned to the client.
 
 use crate::base::few::Few;
-use crate::base::id::ClusterId;
-use crate::causal::context;
+use crate::base::id::{ClusterId, NodeId};
+use crate::causal::context::{self, REQUESTS_SINCE};
+use crate::causal::done::Done;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::request::{Found, Outcome, Rejection, Sources};
+use crate::ring::token::slot_of;
 
 /// Returns the outcome of a read that found `stored` under `key`. Expired values are omitted.
 pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx: &Context) -> Outcome {
@@ -26,13 +28,21 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx:
     values.sort_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
     let last = stored.last_written();
     let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
-    // A client that overwrites a deleted counter needs a context that covers the counter's remaining state.
-    let seal = if stored.is_typed() { context::seal_typed } else { context::seal };
     let context = asker.context(|| match ctx.is_strong(key) {
         true => context::seal_revision(siblings.clock()),
-        false => seal(ctx.identity.cluster, key, siblings.clock()),
+        // A client that overwrites a deleted counter needs a context that covers the counter's remaining state.
+        false if stored.is_typed() => context::seal_typed(ctx.identity.cluster, key, siblings.clock()),
+        false => context::seal_with(ctx.identity.cluster, key, siblings.clock(), &requests(key, stored, ctx)),
     });
     Outcome::Found { values, is_deleted, context, sources }
+}
+
+/// Returns the requests for a context to name. There are none if a replica with an older build would reject the context.
+fn requests(key: &[u8], stored: &Siblings, ctx: &Context) -> Done {
+    let is_older = |&node: &NodeId| ctx.view.version(node).is_some_and(|version| version < REQUESTS_SINCE);
+    let has_older =
+        || ctx.placement.is_some_and(|placement| placement.replicas(slot_of(key)).iter().any(is_older));
+    if stored.done().entries().is_empty() || has_older() { Done::EMPTY } else { stored.standing_requests() }
 }
 
 /// Returns the outcome for a key that holds either a value of a convergent type or values of several types. Returns

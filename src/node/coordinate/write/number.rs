@@ -3,6 +3,7 @@
 
 use alloc::collections::BTreeSet;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::{
     ACTORS_MAX, ACTORS_MERGED_MAX, N_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX,
@@ -267,7 +268,7 @@ fn number<V: Value>(
     let stamp = numbering.stamp(before.last_stamp(), ctx);
     let above = numbering.base_for(before.clock(), actor);
     let write = Write { actor, above, stamp, id: request.id };
-    let ((siblings, dot), result) = match &request.command {
+    let ((mut siblings, dot), result) = match &request.command {
         Command::Edit { edits } => {
             let mut siblings = before.to_owned();
             let edited = match siblings.edit_at(write, edits, ctx.now.wall) {
@@ -292,6 +293,10 @@ fn number<V: Value>(
         }
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
+    if let Some(token) = token(request) {
+        siblings
+            .note_overwritten(&context::requests(ctx.identity.cluster, &request.key, token), ctx.now.wall);
+    }
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
     // Like a delete, a removal or a new expiry time may make the key grow.
     let held = if request.command.adds_no_data() { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
@@ -400,6 +405,13 @@ fn until<V: Value>(expiry: Expiry, before: &SiblingsOf<V>, now: WallTime) -> Opt
     }
 }
 
+fn token(request: &Request) -> Option<&Bytes> {
+    match &request.command {
+        Command::Put { context, .. } | Command::Delete { context } => context.as_ref(),
+        _ => None,
+    }
+}
+
 /// Returns the clock in the request's context token, or `None` if there is no token.
 fn seen_by_client<V: Value>(
     before: &SiblingsOf<V>,
@@ -407,11 +419,7 @@ fn seen_by_client<V: Value>(
     numbering: &Numbering,
     ctx: &Context,
 ) -> Result<Option<Clock>, Rejection> {
-    let (Command::Put { context: Some(token), .. } | Command::Delete { context: Some(token) }) =
-        &request.command
-    else {
-        return Ok(None);
-    };
+    let Some(token) = token(request) else { return Ok(None) };
     let seen = ctx.open_token(&request.key, token)?;
     // A write that replaces a counter must cover the whole counter. Otherwise, an increment by an actor that the write
     // does not cover would make the counter reappear.

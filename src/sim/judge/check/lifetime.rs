@@ -98,7 +98,8 @@ fn last_persisted<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'
     let mut later = writes().filter(|&write| !core::ptr::eq(write, put) && !precedes(write, put));
     let is_persist = |write: &Operation| write.kind == Kind::Expire && write.lifetime.is_none();
     let is_in_time = |write: &&Operation| {
-        matches!(write.result, End::Written { result: 1, .. })
+        // The replicas delete an expired key without waiting for the hints of stand-ins.
+        matches!(write.result, End::Written { result: 1, durable: 1.., .. })
             && precedes(put, write)
             && end(write) < lifetime.sure_until_ns
     };

@@ -13,6 +13,7 @@ use crate::causal::siblings::{Siblings, Version};
 use crate::member::gossip::{Card, Gossip};
 use crate::node::cluster::testimony::Testimony;
 use crate::node::fact::Fact;
+use crate::node::message::Message;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
@@ -95,10 +96,7 @@ impl Losses {
             self.checked.insert(sender, generation);
         }
         let (node, asker) = (node?, &gossip.others.first().filter(|_| !gossip.wants_reply)?.card);
-        // A reply to a frame from an earlier process only tells that process to stop.
-        let is_stale =
-            |seen: &Observation| matches!(seen, Observation::Reached { fact: Fact::StaleFrame, .. });
-        if host_of(asker.node) != Some(to) || node.world.observations().iter().any(is_stale) {
+        if host_of(asker.node) != Some(to) || node.world.observations().iter().any(rules_out_a_mark) {
             return None;
         }
         let is_first =
@@ -115,5 +113,18 @@ impl Losses {
         let deed = || format!("did not tell the restarted {} how far its log had been durable", asker.node);
         (mark.generation.count.checked_add(1) == Some(asker.generation.count))
             .then(|| node.finding("mark-withheld", None, &deed()).on([asker.node]))
+    }
+}
+
+/// Returns whether `seen` shows that the gossip of the current step is not an ordinary reply.
+fn rules_out_a_mark(seen: &Observation) -> bool {
+    match seen {
+        // A reply to a frame from an earlier process only tells that process to stop.
+        Observation::Reached { fact, .. } => *fact == Fact::StaleFrame,
+        // The step is a gossip round, whose messages to the node's watchers look like replies.
+        Observation::Sent { message: Message::Gossip(gossip) | Message::Attested(gossip, _), .. } => {
+            gossip.wants_reply
+        }
+        _ => false,
     }
 }

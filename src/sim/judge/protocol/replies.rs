@@ -22,7 +22,7 @@ use crate::quorum::write::Ack;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains;
-use crate::sim::world::host::host_of;
+use crate::sim::world::host::{Host, host_of};
 
 /// The number of operations that the judge remembers for each node. Replies to older ones go unchecked.
 const REQUESTS_MAX: usize = 128;
@@ -215,6 +215,13 @@ fn released(key: &Bytes, siblings: &Siblings, node: &Subject) -> Option<Finding>
         .read(key)
         .ok()
         .filter(|held| held.clock().covers(dot))?;
+    let mut others = node.world.hosts().iter().filter(|host| host.id() != node.node.id());
+    let holds = |host: &Host| {
+        remains::after_kill(host, host.disk.clone())?.load(key).filter(|it| it.clock().covers(dot))
+    };
+    if others.any(|host| holds(host).is_some()) {
+        return None;
+    }
     let deed = format!("sent its spare actor's write {dot} to {key:?}, but the write is not on its disk");
     Some(node.finding("spare-write-left-early", Some(key), &deed))
 }

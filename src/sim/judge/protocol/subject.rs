@@ -50,7 +50,7 @@ impl<'a> Subject<'a> {
     /// Returns whether a reply that the node sends now describes its disk. A reply that has waited for a sync describes
     /// the moment at which the request arrived, and the same sync may have made later writes durable.
     pub fn replies_from_disk(&self) -> bool {
-        self.is_synced() && self.stable.synced != Some(self.host)
+        self.is_synced() && self.stable.durable[self.host] == self.node.durable()
     }
 
     pub fn after_power_loss(&self) -> Option<Remains> {

@@ -54,9 +54,7 @@ fn run_to(simulation: &mut Simulation, is_reached: impl Fn(&Simulation) -> bool)
 /// Returns a simulation in which n1 has, or does not have, unsynced writes, and a key that n1 has on disk.
 fn with_key(is_synced: bool) -> (Simulation, Bytes) {
     let mut simulation = simulation(SMALL, at(3_000));
-    run_to(&mut simulation, |it| {
-        (node(it, 0).durable() == node(it, 0).appended()) == is_synced && it.judge.stable.synced.is_none()
-    });
+    run_to(&mut simulation, |it| (node(it, 0).durable() == node(it, 0).appended()) == is_synced);
     let mut keys = simulation.world.history().iter().map(|operation| operation.key.clone());
     let key = keys.find(|key| simulation.judge.stable.clock(0, key).is_some_and(|clock| !clock.is_empty()));
     (simulation, key.expect("n1 has logged a write"))
@@ -223,9 +221,7 @@ fn with_hints() -> Simulation {
         .replace("for = \"3s\"", "for = \"6s\"")
         .replace("start = \"2s\"", "start = \"2s\"\nstop = \"6s\"");
     let mut simulation = simulation(&text, at(7_500));
-    run_to(&mut simulation, |it| {
-        node(it, 0).durable() == node(it, 0).appended() && it.judge.stable.synced.is_none()
-    });
+    run_to(&mut simulation, |it| node(it, 0).durable() == node(it, 0).appended());
     assert!(node(&simulation, 0).hints() > 0);
     simulation
 }

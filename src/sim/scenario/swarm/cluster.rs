@@ -165,7 +165,7 @@ fn draw_settle(draft: &mut Draft, size: &Size) {
 
 /// For half of all seeds, randomises about a third of the limits. Small values exercise the code that enforces the
 /// limits.
-fn draw_limits(draft: &mut Draft) {
+pub fn draw_limits(draft: &mut Draft) {
     // These defaults are longer than most worlds, which would rarely repair an unreadable table or forget a node.
     draft.set("limits", "read_errors_millis", |draws| {
         percent(draws, 50).then(|| number(log(draws, 0, 1_000)))

@@ -28,6 +28,7 @@ const ORDER: [&str; 13] = [
 ];
 
 /// A partially generated random scenario file.
+#[derive(Clone)]
 pub struct Draft {
     seed: u64,
     /// The values set in the file, plus those generated so far.

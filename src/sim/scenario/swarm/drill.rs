@@ -24,6 +24,7 @@ use toml::Value;
 use self::handicaps::Handicap;
 use self::stage::{Stage, suggest};
 use self::themes::{THEMES, Theme};
+use self::workloads::Workload;
 use super::draft::Draft;
 use super::draws::{log, percent, pick};
 use crate::base::rng::Stream;
@@ -62,6 +63,44 @@ pub fn draw(draft: &mut Draft) {
         workload.draw(draft, &stage);
     }
     draw_settings(draft);
+}
+
+/// Adds one strike from any theme to a scenario that ends at `end`. The victims come first in `names`. Returns `None`
+/// if there is no room for a strike.
+pub fn add_strike(
+    draft: &mut Draft,
+    names: Vec<String>,
+    (at, lasts): (Duration, Duration),
+    end: Duration,
+    draws: &mut Stream,
+) -> Option<()> {
+    let theme = pick(draws, &THEMES);
+    let strike = pick(draws, &[theme.first, theme.second].concat());
+    let (start, beat) = (Some(at.as_millis()).filter(|&start| start >= FILLED)?, lasts.as_millis());
+    let stage = Stage { nodes: names.len() as u64, start, beat, end: end.as_millis() };
+    strikes::once(strike, &stage, names, draws).lines().for_each(|fault| draft.push("fault", fault));
+    Some(())
+}
+
+/// Adds the clients of any theme to a scenario that ends at `end`.
+pub fn add_workload(draft: &mut Draft, nodes: u64, end: Duration, draws: &mut Stream) {
+    let (theme, stage) = any_theme(nodes, end, draws);
+    // Sessions come with expectations that the scenario's other clients need not meet.
+    let workloads: Vec<_> = theme.workloads.iter().copied().filter(|&it| it != Workload::Sessions).collect();
+    pick(draws, &workloads).draw(draft, &stage);
+}
+
+/// Adds a handicap from any theme to a scenario that ends at `end`.
+pub fn add_handicap(draft: &mut Draft, nodes: u64, end: Duration, draws: &mut Stream) {
+    let (theme, stage) = any_theme(nodes, end, draws);
+    if let Some(fault) = pick(draws, theme.handicaps).impose(draft, &stage) {
+        draft.push("fault", &fault);
+    }
+}
+
+fn any_theme(nodes: u64, end: Duration, draws: &mut Stream) -> (&'static Theme, Stage) {
+    let theme = pick(draws, &THEMES);
+    (theme, Stage { nodes, start: FILLED, beat: theme.beat.0, end: end.as_millis() })
 }
 
 fn choose<T: Copy>(draws: &mut Stream, theme: &Theme, parts: fn(&Theme) -> &[T]) -> T {

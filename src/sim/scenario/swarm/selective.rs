@@ -46,11 +46,7 @@ pub fn draw(draft: &mut Draft, end: u64, nodes: u64, share: u32) {
         let draws = &mut draft.stream("selective", &only.join("+"), 0);
         for _ in 0..if percent(draws, share) { log(draws, 1, 4) } else { 0 } {
             let when = when(draws);
-            let (kind, details) = effect(draws);
-            draft.push(
-                "fault",
-                &format!("{kind} = {{ {when}, only = {only:?}{}{details} }}", ends(nodes, draws)),
-            );
+            draft.push("fault", &describe(only, &when, nodes, draws));
         }
     }
     let draws = &mut draft.stream("selective", "misrouting", 0);
@@ -58,6 +54,16 @@ pub fn draw(draft: &mut Draft, end: u64, nodes: u64, share: u32) {
         let (when, share) = (when(draws), pick(draws, &[10, 30, 60, 100]));
         draft.push("fault", &format!("misrouting = {{ {when}, share = '{share}%'{} }}", ends(nodes, draws)));
     }
+}
+
+/// Returns a selective fault on any topic as TOML. `when` holds its `at` and `for` keys.
+pub fn any(when: &str, nodes: u64, draws: &mut Stream) -> String {
+    describe(pick(draws, &TOPICS).0, when, nodes, draws)
+}
+
+fn describe(only: &[&str], when: &str, nodes: u64, draws: &mut Stream) -> String {
+    let (kind, details) = effect(draws);
+    format!("{kind} = {{ {when}, only = {only:?}{}{details} }}", ends(nodes, draws))
 }
 
 fn effect(draws: &mut Stream) -> (&'static str, String) {

@@ -63,6 +63,16 @@ pub enum Pace {
     Open { every: Duration },
 }
 
+impl Pace {
+    /// Returns the mean time between two actions of a client whose requests take no time.
+    pub fn mean(self) -> Duration {
+        match self {
+            Pace::Closed { min, max } => Duration(min.0.midpoint(max.0)),
+            Pace::Open { every } => every,
+        }
+    }
+}
+
 /// A distribution for choosing one of several numbered items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Choice {

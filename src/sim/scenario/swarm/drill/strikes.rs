@@ -80,6 +80,11 @@ pub fn draw(draft: &mut Draft, stage: &Stage, strikes: [Strike; 2]) -> Vec<Strin
     faults
 }
 
+/// Returns the faults of a single strike that lasts for a whole beat.
+pub fn once(strike: Strike, stage: &Stage, names: Vec<String>, draws: &mut Stream) -> String {
+    Round { stage, names, has_removed: false }.describe(strike, stage.start, stage.beat, draws)
+}
+
 struct Round<'a> {
     stage: &'a Stage,
     /// The nodes that have been started, with the victims first.
