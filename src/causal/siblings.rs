@@ -491,15 +491,13 @@ impl Siblings {
     /// Records the `requests` whose versions a write has just replaced, although this replica may never have held them.
     /// Other attempts at these requests are dropped too.
     pub fn note_overwritten(&mut self, requests: &Done, now: WallTime) {
-        for &entry in requests.entries() {
-            // Every replica has had the chance to record a request below the floor, and a sweep may have removed the
-            // record since. A forged stamp in the far future would get all later requests evicted at once.
-            if entry.dot.series() >= self.clock.floor()
-                && entry.stamp.0 <= now.0.saturating_add(STAMP_LEAD_MAX.0)
-            {
-                self.done.add(entry);
-            }
-        }
+        // A forged stamp in the far future would get all later requests evicted at once.
+        let latest = WallTime(now.0.saturating_add(STAMP_LEAD_MAX.0));
+        requests
+            .entries()
+            .iter()
+            .filter(|entry| entry.stamp <= latest)
+            .for_each(|&entry| self.done.add(entry));
         self.drop_replaced();
     }
 

@@ -35,6 +35,8 @@ pub struct Peer {
     pub beats_slowly: bool,
     /// The member's build version, or `None` unless this generation has gossiped over a connection that is still open.
     pub version: Option<u8>,
+    /// The last version that the member was known to run.
+    pub last_version: Option<u8>,
 }
 
 impl Peer {
@@ -49,6 +51,7 @@ impl Peer {
             suspected: false,
             beats_slowly: false,
             version: None,
+            last_version: None,
         }
     }
 

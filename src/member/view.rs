@@ -316,8 +316,15 @@ impl ClusterView {
 
     pub fn note_version(&mut self, node: NodeId, version: Option<u8>) {
         if let Some(member) = self.members.get_mut(node) {
-            member.version = version;
+            (member.version, member.last_version) = (version, version.or(member.last_version));
         }
+    }
+
+    /// Returns whether any node ran a build older than `version` when this node last heard from it.
+    pub fn has_seen_older(&self, version: u8) -> bool {
+        self.members
+            .around(0)
+            .any(|index| self.members[index].last_version.is_some_and(|last| last < version))
     }
 
     /// Searches `gossip` for another incarnation of this node: a later generation, a different generation with the same
@@ -626,7 +633,7 @@ impl ClusterView {
         if generation > member.card.generation {
             let news = news.in_generation(generation);
             self.keepers.change(node, &member.keeps_for, &news.keeps_for);
-            *member = Peer::new(&news, now);
+            *member = Peer { last_version: member.last_version, ..Peer::new(&news, now) };
             self.rumours.start(index);
             let mut changes: Vec<Change> = [Change::Joined(news.card)].into();
             changes.extend(self.refute(index));

@@ -99,11 +99,12 @@ impl Pace {
         pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
     }
 
-    /// Records that `node` has responded after a silence that began at `since`. The response may belong to a request
-    /// that has timed out, so the whole silence counts as its response time until another response is timed.
-    pub fn note_silence(&mut self, node: NodeId, since: Instant, now: Instant) {
-        let answered = &mut self.nodes.entry(node).or_default().punctuality.answered;
-        *answered = (since, now.since(since)).max(*answered);
+    /// Records that `node` has responded after a `silence`. The response may belong to a request that has timed out, so
+    /// it can only worsen the evidence, which includes that of the `other` kind of request.
+    pub fn note_silence(&mut self, node: NodeId, silence: Duration, other: Punctuality) {
+        let punctuality = &mut self.nodes.entry(node).or_default().punctuality;
+        *punctuality = punctuality.join(other);
+        punctuality.answered.1 = punctuality.answered.1.max(silence);
     }
 
     pub fn punctuality(&self, node: NodeId) -> Punctuality {

@@ -92,7 +92,7 @@ impl Responses {
         self.last.insert(node, now);
         if let Some(&Silence { since, is_stopping: false, .. }) = self.silence(node, Some(life)) {
             self.silent.remove(&node);
-            self.reads.note_silence(node, since, now);
+            self.reads.note_silence(node, now.since(since), self.writes.punctuality(node));
         }
     }
 
@@ -290,8 +290,11 @@ mod tests {
         brief.heard(NODE, LIFE, at(200));
         responses.heard(NODE, LIFE, at(3_000));
         assert!(is_overdue(&responses, 3_000) && !is_overdue(&brief, 3_000));
-        responses.writes.note(NODE, at(2_999), at(3_000));
-        assert!(!is_overdue(&responses, 3_000));
+        responses.absent(NODE, Some(LIFE), at(3_010), at(3_500));
+        responses.heard(NODE, LIFE, at(3_020));
+        assert!(is_overdue(&responses, 3_020), "a short silence should not undo a long one");
+        responses.writes.note(NODE, at(3_019), at(3_020));
+        assert!(!is_overdue(&responses, 3_020));
     }
 
     #[test]

@@ -48,7 +48,8 @@ impl<V: Value> SiblingsOf<V> {
                 && self.is_replaced(attempt.dot)
                 && self.done.find(attempt.id).is_some()
                 && !self.done.entries().contains(attempt)
-                // A stand-in may have its floor from a client's context, which names no requests.
+                // A stand-in may have its floor from a client's context. A context names either no requests
+                // or all those whose versions stood.
                 && self.done.entries().iter().any(|entry| !entry.dot.actor.is_guest())
         };
         other.done.entries().iter().filter(is_missed).map(|attempt| attempt.dot)

@@ -52,7 +52,12 @@ impl Head {
     pub fn new(scenarios: &[Loaded], seeds: Range<u64>, shard: (u64, u64)) -> Result<Head, String> {
         let source = |loaded: &Loaded| Source {
             path: loaded.path.display().to_string(),
-            name: loaded.scenario.name.0.clone(),
+            // Many regressions have kept the name of the scenario that they came from.
+            name: if loaded.regression.is_some() {
+                load::stem(&loaded.path)
+            } else {
+                loaded.scenario.name.0.clone()
+            },
             text: json::hash(checksum(loaded.varies.into(), loaded.text.as_bytes())),
         };
         let scenarios = scenarios.iter().map(source).collect();
@@ -141,7 +146,9 @@ impl Ledger {
 /// ledgers can have two different results.
 pub(super) fn difference(theirs: &Head, ours: &Head) -> Option<&'static str> {
     if theirs.scenarios != ours.scenarios {
-        Some("it belongs to a sweep with different scenarios, or with different versions of them")
+        Some(
+            "it belongs to a sweep with different scenarios, different versions of them, or another choice of --vary",
+        )
     } else if theirs.seeds != ours.seeds || theirs.shard.1 != ours.shard.1 {
         Some("it belongs to a sweep with different seeds or shards")
     } else {

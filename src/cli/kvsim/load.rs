@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::terminal;
 use super::typed::Subject;
+use crate::file::Problem;
 use crate::sim::debug::address;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::Setting;
@@ -95,11 +96,14 @@ fn is_swarm(path: &Path) -> bool {
 
 /// Parses `text` as the contents of the scenario file at `path`.
 pub(super) fn read(path: &Path, text: String) -> Result<Loaded, String> {
-    let name = path.file_stem().map(|stem| stem.to_string_lossy().to_string()).unwrap_or_default();
-    let mut scenario =
-        Scenario::read(&text, &name).map_err(|wrong| wrong.render(&path.display().to_string(), &text))?;
+    let mut scenario = Scenario::read(&text, &stem(path))
+        .map_err(|wrong| wrong.render(&path.display().to_string(), &text))?;
     let regression = scenario.regression.take();
     Ok(Loaded { path: path.into(), text, scenario: Arc::new(scenario), regression, varies: false })
+}
+
+pub(super) fn stem(path: &Path) -> String {
+    path.file_stem().map(|stem| stem.to_string_lossy().to_string()).unwrap_or_default()
 }
 
 fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {
@@ -151,8 +155,8 @@ impl Loaded {
         }
         let mut text = if is_drawn { draw(&self.path, &self.text, seed)? } else { self.text.clone() };
         if self.varies {
-            let name = self.path.display().to_string();
-            text = variation::vary(&text, seed).map_err(|wrong| wrong.render(&name, &text))?;
+            let render = |wrong: Problem| wrong.render(&self.path.display().to_string(), &text);
+            text = variation::vary(&text, &stem(&self.path), seed).map_err(render)?;
         }
         Ok(Cow::Owned(read(&self.path, text)?.varied_if(self.varies)))
     }

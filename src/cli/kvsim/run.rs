@@ -7,6 +7,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
 use std::string::String;
 use std::time::Instant as RealInstant;
+use std::vec::Vec;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -51,6 +52,10 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         let shrunk = shrinks.then(search).flatten().map(|(_, shrunk)| shrunk);
         say!("{}", json::render_with(&ended, &setting, shrunk));
     } else {
+        if loaded.varies {
+            let comment = loaded.text.lines().map_while(|line| line.strip_prefix("# "));
+            say!("{}\n", comment.collect::<Vec<_>>().join("\n"));
+        }
         let render = if typed.verbose { text::render } else { text::short };
         terminal::show(&render(&ended, &setting));
     }

@@ -1,7 +1,7 @@
 //! `kvsim sweep`: runs scenarios with many seeds, using all cores. Runs are independent, so the thread count affects
 //! only how long the sweep takes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::string::String;
@@ -74,16 +74,18 @@ pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8
 }
 
 fn load_all(paths: &[PathBuf], varies: bool) -> Result<Vec<Loaded>, String> {
-    let load = |path: &PathBuf| Ok(load::scenario(path)?.varied_if(varies));
-    let mut scenarios = paths.iter().map(load).collect::<Result<Vec<_>, String>>()?;
-    scenarios.retain(|it| !varies || variation::suits(&it.scenario, it.regression.as_ref()));
-    match scenarios.is_empty() {
-        true => {
-            Err("kvsim: nothing to run: --vary skips known failures and scenarios with a `force` fault"
-                .into())
+    let (mut scenarios, mut skipped) = (Vec::new(), BTreeMap::<_, usize>::new());
+    for path in paths {
+        let loaded = load::scenario(path)?.varied_if(varies);
+        match variation::objection(&loaded.scenario, loaded.regression.as_ref()).filter(|_| varies) {
+            Some(reason) => *skipped.entry(reason).or_default() += 1,
+            None => scenarios.push(loaded),
         }
-        false => Ok(scenarios),
     }
+    skipped.iter().for_each(|(reason, count)| {
+        eprintln!("kvsim: --vary skips {reason}: {count} of {} files", paths.len());
+    });
+    if scenarios.is_empty() { Err("kvsim: no scenario is left to run".into()) } else { Ok(scenarios) }
 }
 
 /// The runs of a sweep in order: all scenarios with the first seed, then all scenarios with the next, and so on. That

@@ -57,7 +57,8 @@ pub enum Command {
 pub struct Subject {
     /// The scenario: a TOML file, or the name of a file in the `scenarios` directory.
     pub scenario: PathBuf,
-    /// Use the variation of the scenario that the seed selects (see `kvsim sweep --vary`).
+    /// Use the variation of the scenario that the seed selects (see `kvsim sweep --vary`). A regression's own seed does
+    /// not apply. A variation that has been saved is an ordinary scenario, so omit this option for it.
     #[arg(long)]
     pub vary: bool,
 }

@@ -166,9 +166,10 @@ mod tests {
         bench.pass(bench.shared.config.suspect_after);
         assert_eq!(choose(&mut bench), second);
         let sent = bench.sent();
-        assert!(matches!(sent[..], [(node, Message::Fetch { digest: true, .. })] if node == nearest));
+        let [(node, Message::Fetch { op, digest: true, .. })] = sent[..] else { panic!("a probe: {sent:?}") };
         assert!(choose(&mut bench) == second && bench.sent().is_empty(), "only one probe should be sent");
         bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
+        assert!(bench.shared.responses.end_probe(node, op, bench.now.mono));
         assert_eq!(choose(&mut bench), nearest);
     }
 

@@ -51,7 +51,7 @@ use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::limits::Limits;
-use crate::node::message::{Message, TAGS_SINCE};
+use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
 use crate::node::repair::merkle::MerkleRepair;
@@ -224,8 +224,6 @@ impl Repair {
         ctx: &mut Context,
     ) {
         let from = sender.node;
-        let answers = |request: Option<OpId>| tag == request || sender.version < TAGS_SINCE;
-
         match action {
             Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
             Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
@@ -245,7 +243,7 @@ impl Repair {
                 _ => self.rebuild.on_page(from, page, &floor, replica, ctx),
             },
             Action::Take(content, floor)
-                if answers(self.table.tag()) && self.table.has_asked(from, &content.part) =>
+                if tag == self.table.tag() && self.table.has_asked(from, &content.part) =>
             {
                 self.table.on_content(from, content, floor, ctx);
             }
@@ -253,7 +251,7 @@ impl Repair {
             Action::Agree { series, groups } => {
                 if let Some(comparison) = &mut self.sweep.comparison
                     && comparison.series == series
-                    && answers(Some(tag::addressed(comparison.tag, from)))
+                    && tag == Some(tag::addressed(comparison.tag, from))
                 {
                     comparison.on_agreed(from, groups, ctx.now.mono);
                 }

@@ -327,7 +327,11 @@ impl TableRepairTask {
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
     /// replica has sent its data for that position or reported the data as permanently lost.
     fn is_answered(&self, is_patient: bool, replica: &Replica, ctx: &Context) -> bool {
-        let (me, Some(placement)) = (ctx.me(), ctx.placement) else { return false };
+        // A later layout may have replicas that this repair never asked, and their silence would pass for an answer.
+        let Some(placement) = ctx.placement.filter(|placement| self.is_under(placement)) else {
+            return false;
+        };
+        let me = ctx.me();
         let is_rebuilt =
             |slot| ctx.identity.loss().is_none() || replica.completeness.received().contains(slot);
         let mut slots =

@@ -146,13 +146,11 @@ impl Replica {
     }
 
     /// Returns whether `news` would add a stand-in's actor to a full clock while an absent member blocks all sweeps. A
-    /// stand-in keeps its actor for as long as it keeps its hint, so a refusal stops the clock from growing.
+    /// stand-in keeps its actor for as long as it keeps its hint, so a refusal stops hand-offs from growing the clock.
     fn must_await_sweep(&mut self, from: NodeId, key: &[u8], news: &Siblings, ctx: &mut Context) -> bool {
         let guests =
             || news.clock().entries().iter().map(|entry| entry.actor).filter(|actor| actor.is_guest());
-        // A clock that is already full is being copied from another replica.
-        let must_wait = news.clock().len() < ACTORS_MAX
-            && guests().next().is_some()
+        let must_wait = guests().next().is_some()
             && ctx.placement.is_some_and(|placement| {
                 !placement.owns(from, slot_of(key))
                     && !placement.layout().nodes().all(|node| ctx.usable(node))

@@ -4,8 +4,9 @@
 //! The task that runs the node builds the description between steps. At that point, the files are just as a crash would
 //! leave them, so a node can recover from a copy. Tables are immutable and are listed in the manifest, so the
 //! description omits them. Logs and manifests are append-only, so recording their lengths is enough. (If the engine
-//! rewrites its manifest in the meantime, the file becomes shorter, and the copy starts over.) The remaining files can
-//! be replaced at any time but are small enough to include in full.
+//! rewrites a long manifest in the meantime, the file becomes shorter, and the copy starts over. The rewrite of a
+//! damaged one may make the backup fail.) The remaining files can be replaced at any time but are small enough to
+//! include in full.
 
 use std::path::{self, PathBuf};
 use std::string::{String, ToString};

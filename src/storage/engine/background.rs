@@ -93,7 +93,7 @@ impl Engine {
     }
 
     /// Replaces a long or damaged manifest with a snapshot. This blocks on a few syncs, but a manifest counts as long
-    /// only once its edits have grown to the size of a memtable. If the disk is full, the next scrub tries again.
+    /// only once its edits have grown to the size of a memtable.
     fn renew_manifest(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let is_idle = self.manifest.durable() == self.manifest.appended();
         let is_damaged = self.manifest_scrub == ManifestScrub::Damaged;
@@ -102,7 +102,8 @@ impl Engine {
             return Ok(());
         }
         if is_damaged {
-            self.manifest_scrub = ManifestScrub::Aged(0);
+            // The disk may have no room for the new files, so the next scrub verifies the manifest again.
+            self.manifest_scrub = ManifestScrub::Aged(MANIFEST_AGE_MAX - 1);
         }
         let first = self.take_files(2).start;
         let temps = [first, first + 1].map(|number| FileName::new(FileKind::Temp, number));
@@ -184,7 +185,7 @@ impl Engine {
     }
 
     /// Returns the next job to start, if any. Call repeatedly until it returns `None`. At most one flush, one
-    /// compaction or repair, and one scrub are in progress at a time.
+    /// compaction or repair, one scrub of a table and one of the manifest are in progress at a time.
     pub fn poll_job(&mut self) -> Option<(JobId, Job)> {
         if !matches!(self.status, EngineStatus::Open) {
             return None;

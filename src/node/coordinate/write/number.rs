@@ -293,10 +293,7 @@ fn number<V: Value>(
         }
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
-    if let Some(token) = token(request) {
-        siblings
-            .note_overwritten(&context::requests(ctx.identity.cluster, &request.key, token), ctx.now.wall);
-    }
+    note_overwritten(&mut siblings, request, ctx);
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
     // Like a delete, a removal or a new expiry time may make the key grow.
     let held = if request.command.adds_no_data() { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
@@ -402,6 +399,14 @@ fn until<V: Value>(expiry: Expiry, before: &SiblingsOf<V>, now: WallTime) -> Opt
         Expiry::Never => None,
         Expiry::At(until) => Some(until),
         Expiry::Keep => before.until().filter(|_| before.exists(now)),
+    }
+}
+
+/// Records the requests that the client's context names.
+fn note_overwritten(siblings: &mut Siblings, request: &Request, ctx: &Context) {
+    if let Some(token) = token(request) {
+        let requests = context::requests(ctx.identity.cluster, &request.key, token);
+        siblings.note_overwritten(&requests, ctx.now.wall);
     }
 }
 

@@ -110,6 +110,12 @@ impl Losses {
             return None;
         }
         let mark = node.after_kill()?.mark(asker.node)?;
+        // A new disk counts generations from the start. Once one of them has checked a mark from the old disk, the node
+        // drops the mark from memory only.
+        let is_namesake = |it: &Generation| it.count == mark.generation.count && *it != mark.generation;
+        if self.checked.get(&asker.node).is_some_and(is_namesake) {
+            return None;
+        }
         let deed = || format!("did not tell the restarted {} how far its log had been durable", asker.node);
         (mark.generation.count.checked_add(1) == Some(asker.generation.count))
             .then(|| node.finding("mark-withheld", None, &deed()).on([asker.node]))

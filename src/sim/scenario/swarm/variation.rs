@@ -7,6 +7,7 @@
 //! An edit can defeat what the scenario was meant to show, so a variation has no expectations. Only the checks that
 //! every run must pass apply.
 
+mod changes;
 mod edit;
 mod timeline;
 
@@ -34,13 +35,17 @@ const TRIES: u64 = 32;
 /// or resurrected values in place for the checks to find.
 const ACTIONS_MAX: u64 = 1_500;
 
-/// Returns the variation that `seed` selects for the scenario in `text`.
-pub fn vary(text: &str, seed: u64) -> Result<String, Problem> {
-    let mut scenario = Scenario::read(text, "variation")?;
-    let file: Table = file::read(text)?;
+/// Returns the variation that `seed` selects for the scenario in `text`, which is called `name`. The variation begins
+/// with a comment that lists the edits.
+pub fn vary(text: &str, name: &str, seed: u64) -> Result<String, Problem> {
+    let mut scenario = Scenario::read(text, name)?;
+    let mut original: Table = file::read(text)?;
+    prepare(&mut original, &scenario);
     // A sweep would otherwise try the same edits on all its scenarios.
-    let mut draft = Draft::new(checksum(seed, file.to_string().as_bytes()), file);
-    prepare(&mut draft, &scenario);
+    let mut draft = Draft::new(checksum(seed, original.to_string().as_bytes()), original.clone());
+    if percent(&mut draft.stream("variation", "entropy", 0), 50) {
+        draft.made.get_mut("run").and_then(Value::as_table_mut).map(|run| run.remove("entropy"));
+    }
     let draws = &mut draft.stream("variation", "edits", 0);
     let mut wanted = log(draws, 1, EDITS_MAX);
     for _ in 0..TRIES {
@@ -48,7 +53,7 @@ pub fn vary(text: &str, seed: u64) -> Result<String, Problem> {
         let is_changed =
             pick(draws, &EDITS)(&mut edited, &scenario, draws).is_some() && edited.made != draft.made;
         if is_changed
-            && let Ok(valid) = Scenario::read(&edited.clone().text(), "variation")
+            && let Ok(valid) = Scenario::read(&edited.clone().text(), name)
             && keeps_members(&scenario, &valid)
         {
             (draft, scenario, wanted) = (edited, valid, wanted - 1);
@@ -57,18 +62,22 @@ pub fn vary(text: &str, seed: u64) -> Result<String, Problem> {
             break;
         }
     }
+    let comment = changes::comment(&original, &draft.made);
     if scenario.nodes[0].join == Join::Manual {
         // A member that has lost its disk does not vote on strong keys until an operator commits a layout.
         draft.push("fault", &format!("commit = {{ at = '{}ns', node = 'n1' }}", scenario.duration.0 - 1));
     }
-    Ok(draft.text())
+    draft.made.insert("name".into(), format!("{name}-varied").into());
+    Ok(format!("{comment}\n{}", draft.text()))
 }
 
-/// Returns whether the variations of a scenario are expected to pass. Those of a known failure would merely report it
-/// again, and a forced layout loses data unless its timing has been chosen with care.
-pub fn suits(scenario: &Scenario, regression: Option<&Regression>) -> bool {
-    regression.is_none_or(|known| known.verdict == Verdict::Pass)
-        && !scenario.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. }))
+/// Returns the reason why the variations of a scenario cannot be expected to pass, if there is one.
+pub fn objection(scenario: &Scenario, regression: Option<&Regression>) -> Option<&'static str> {
+    if regression.is_some_and(|known| known.verdict != Verdict::Pass) {
+        return Some("known failures (after a fix, set verdict = \"pass\")");
+    }
+    let forces = scenario.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. }));
+    forces.then_some("scenarios with a `force` fault, which loses data unless it is timed with care")
 }
 
 /// Returns false if an edit removes a member that the clients' quorums may need.
@@ -77,28 +86,27 @@ fn keeps_members(before: &Scenario, after: &Scenario) -> bool {
 }
 
 /// Removes the expectations and lightens the load.
-fn prepare(draft: &mut Draft, scenario: &Scenario) {
-    let keeps_entropy = percent(&mut draft.stream("variation", "entropy", 0), 50);
-    draft.made.remove("regression");
+fn prepare(file: &mut Table, scenario: &Scenario) {
+    file.retain(|key, _| !["name", "regression"].contains(&key));
     let mut expect = Table::from_iter([("idle".into(), true.into())]);
     expect.extend(scenario.expect.cleanup.map(|_| ("cleanup".into(), "600s".into())));
-    draft.made.insert("expect".into(), expect.into());
-    if let Some(run) = draft.made.get_mut("run").and_then(Value::as_table_mut) {
-        run.retain(|key, _| keeps_entropy || key != "entropy");
+    file.insert("expect".into(), expect.into());
+    if let Some(run) = file.get_mut("run").and_then(Value::as_table_mut) {
         run.insert("heal_every".into(), span(Duration::ZERO));
         run.insert("settle".into(), span(scenario.settle.max(Duration::from_secs(600))));
         run.insert("events_max".into(), number(20_000_000));
     }
     // An edit may remove the restart or the read that was meant to reveal damage or to repair a replica.
-    if let Some(cluster) = draft.made.get_mut("cluster").and_then(Value::as_table_mut) {
+    if let Some(cluster) = file.get_mut("cluster").and_then(Value::as_table_mut) {
         let Config { scrub_every, exchange_every, .. } = scenario.nodes[0];
         cluster.insert("scrub_every".into(), span(scrub_every.min(Duration::from_secs(1))));
         cluster.insert("exchange_every".into(), span(exchange_every.min(Duration::from_secs(10))));
     }
-    if let Some(group) = draft.made.get_mut("clients").filter(|clients| clients.is_table()) {
-        *group = Value::Array([group.clone()].into());
+    let clients = file.entry("clients").or_insert_with(|| Table::new().into());
+    if clients.is_table() {
+        *clients = Value::Array([clients.clone()].into());
     }
-    let groups = draft.made.get_mut("clients").and_then(Value::as_array_mut).into_iter().flatten();
+    let groups = file.get_mut("clients").and_then(Value::as_array_mut).into_iter().flatten();
     for (group, plan) in groups.filter_map(Value::as_table_mut).zip(&scenario.clients) {
         let pause = plan.stop.since(plan.start).divided(ACTIONS_MAX).saturating_mul(plan.count.into());
         if !group.contains_key("operations") && plan.pace.mean() < pause {
@@ -117,16 +125,18 @@ mod tests {
     const PLAN: &str = include_str!("../../../../sim-results/regressions/late-write-slips-past-a-fetch.toml");
 
     fn variations(text: &str) -> impl Iterator<Item = Scenario> {
-        (0..40).map(|seed| Scenario::read(&vary(text, seed).expect("a valid file"), "varied").expect("valid"))
+        (0..40).map(|seed| {
+            Scenario::read(&vary(text, "any", seed).expect("a valid file"), "varied").expect("valid")
+        })
     }
 
     #[test]
     fn each_seed_selects_another_valid_scenario_without_expectations() {
         for text in [PARTITION, PLAN, "[cluster]\nnodes = 1\n[run]\nduration = '1ms'"] {
             assert!(variations(text).all(|it| it.regression.is_none() && it.expect.facts.is_empty()));
-            assert_eq!(vary(text, 7).ok(), vary(text, 7).ok());
+            assert_eq!(vary(text, "any", 7).ok(), vary(text, "any", 7).ok());
         }
-        let texts: BTreeSet<_> = (0..40).map(|seed| vary(PLAN, seed).ok()).collect();
+        let texts: BTreeSet<_> = (0..40).map(|seed| vary(PLAN, "any", seed).ok()).collect();
         assert_eq!(texts.len(), 40);
     }
 
@@ -142,7 +152,9 @@ mod tests {
     #[test]
     fn a_heavy_load_is_lightened() {
         let pause = |scenario: &Scenario| scenario.clients[0].pace.mean();
-        let original = pause(&Scenario::read(PARTITION, "partition").expect("a valid file"));
-        assert!(variations(PARTITION).all(|it| pause(&it) > original.saturating_mul(10)));
+        for text in [PARTITION, "[cluster]\nnodes = 3\n[run]\nduration = '60s'"] {
+            let original = pause(&Scenario::read(text, "busy").expect("a valid file"));
+            assert!(variations(text).all(|it| pause(&it) > original.saturating_mul(10)));
+        }
     }
 }
