@@ -137,6 +137,11 @@ impl<'a> Look<'a> {
         self.at.replica.store.engine.damaged_tables()
     }
 
+    /// Returns whether the node is rebuilding its indexes after a table repair.
+    pub fn is_reindexing(self) -> bool {
+        self.at.repair.table.reindex.is_running()
+    }
+
     /// Returns the figures for the storage engine's cache and levels.
     pub fn storage(self) -> Statistics {
         self.at.replica.store.engine.statistics()

@@ -31,6 +31,10 @@ impl Reindex {
         Reindex { next: is_unfinished.then(Vec::new), is_unrecorded: false }
     }
 
+    pub fn is_running(&self) -> bool {
+        self.next.is_some()
+    }
+
     /// Prepares for a repair that replaces `ranges` with `entries`. The repair bypasses the store, so the entries are
     /// indexed here. Schedules a scan if that fails, or if the repair may drop index entries. These writes must be
     /// durable before the repair.

@@ -23,6 +23,8 @@ pub fn check(hosts: &[Host]) -> Check {
         hosts.iter().filter_map(|host| Some((host, host.node.as_ref().filter(|it| it.is_member())?)));
     for (host, node) in members.take(MEMBERS_MAX) {
         let (mut reader, mut contents, id) = (node.reader(&host.disk), Contents::default(), node.id());
+        // A full disk may have no room for the note that records the rebuild.
+        contents.is_reindexing = node.node().look().is_reindexing();
         if reader.has_wrong_trees() {
             let text = format!("the Merkle trees of {id} differ from its data");
             findings.add(|| Finding::new("wrong-trees", text).on([id]));
