@@ -20,6 +20,8 @@ check("incr", lambda: [rc.incr(k("n")) for _ in range(5)], [1, 2, 3, 4, 5])
 check("mset_nonatomic", lambda: bool(rc.mset_nonatomic({k("a"): "1", k("b"): "2"})), True)
 check("mget_nonatomic", lambda: rc.mget_nonatomic(k("a"), k("b")), ["1", "2"])
 check("multi-key delete", lambda: rc.delete(k("a"), k("b")), 2)
+check("KV.WITH", lambda: rc.execute_command("KV.WITH", "R", "all", "DO", "GET", k(1)), "1")
+check("memory_usage", lambda: rc.memory_usage(k(1)), lambda size: size > 0)
 check("every node is a primary", lambda: len(rc.get_primaries()), len(rc.get_nodes()))
 
 

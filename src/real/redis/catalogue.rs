@@ -103,6 +103,11 @@ fn list(words: &[&[u8]]) -> Result<Value, String> {
 
 /// Returns the keys in `words`. The first word is the command name.
 fn keys<'a>(spec: &Spec, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    if spec.name == "KV.WITH" {
+        let inner = words.splitn(2, |word| is(word, "DO")).nth(1).unwrap_or_default();
+        let wrapped = inner.first().and_then(|name| find(name)).filter(|it| it.name != spec.name);
+        return wrapped.map(|wrapped| keys(wrapped, inner)).unwrap_or_default();
+    }
     // These commands take an argument that specifies how many keys follow.
     let counted = match spec.name {
         "SINTERCARD" => Some(1),
@@ -113,7 +118,7 @@ fn keys<'a>(spec: &Spec, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
         let count = words.get(at).and_then(|word| usize::try_from(integer(word).ok()?).ok());
         return words.iter().skip(at + 1).take(count.unwrap_or(0)).copied().collect();
     }
-    let (first, last, step) = if spec.name == "MEMORY" { (2, 2, 1) } else { spec.keys };
+    let (first, last, step) = spec.keys;
     let last = if last < 0 { words.len() as i64 + last } else { last };
     let step = usize::try_from(step).unwrap_or(0).max(1);
     let positions = (first..=last).step_by(step).filter(|&at| at > 0);

@@ -24,6 +24,10 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     exchange(node, line).await.map_err(|error| {
         let advice = match error.kind() {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::Other => "",
+            // rustls has no variant of its own for this error.
+            _ if error.to_string().contains("CaUsedAsEndEntity") => {
+                "; the node presents a CA certificate: give it one with `basicConstraints=CA:FALSE`"
+            }
             _ if node.has_tls() => {
                 "; check that --node is the client address of a running node, and that the --tls options match the \
                  node's `[tls]` settings"

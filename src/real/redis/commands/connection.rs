@@ -24,7 +24,7 @@ const DATABASES_OF_REDIS: u8 = 16;
 
 const NO_TRACKING: &str = "UNSUPPORTED CLIENT TRACKING needs a server that sees every write, but every node \
                            accepts writes: turn off client-side caching in the client library";
-const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY OFF would hide failed writes: read the replies, or use a \
+const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY could hide failed writes: read the replies, or use a \
                               pipeline, which does not wait for each reply";
 
 pub const TABLE: &[Spec] = &[

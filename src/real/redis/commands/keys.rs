@@ -20,7 +20,7 @@ use crate::real::redis::options::Taker;
 use crate::real::redis::replace::replace;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Shape, Show};
-use crate::real::redis::spec::{ALL, NONE, ONE, Spec, TWO};
+use crate::real::redis::spec::{ALL, ONE, Spec, TWO};
 use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
@@ -37,7 +37,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("RENAME", 3, "write", TWO, rename).but("The value briefly exists under both keys."),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),
-    Spec::new("MEMORY", -2, "readonly", NONE, memory)
+    Spec::new("MEMORY", -2, "readonly", (2, 2, 1), memory)
         .differs("Supports only `USAGE`, which returns the size of the key and value in bytes."),
 ];
 

@@ -43,7 +43,7 @@ pub const TABLE: &[Spec] = &[
         "key revision [write option...]",
         "Deletes a key that begins with `strong:` if its revision still matches. Returns the new revision, or nil.",
     ),
-    table(Spec::new("KV.WITH", -3, "write", NONE, unreached))
+    table(Spec::new("KV.WITH", -3, "write movablekeys", NONE, unreached))
         .own("[option...] DO command...", "Runs any command with the given consistency options."),
     Spec::new("KV.DEFAULTS", -1, "fast", NONE, kv::defaults)
         .own("[option...] | RESET", "Sets options for subsequent commands on the connection."),

@@ -255,6 +255,7 @@ const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
             "FORGET",
             "LINKS",
             "MEET",
+            "MYSHARDID",
             "REPLICAS",
             "REPLICATE",
             "RESET",
