@@ -246,6 +246,7 @@ fn is_of_an_operation(message: &Message) -> bool {
     !matches!(
         message,
         Message::Gossip(_)
+            | Message::Leavers(_)
             | Message::Notices(_)
             | Message::Attested(..)
             | Message::Exchange(_)

@@ -31,9 +31,6 @@ use crate::causal::clock::Clock;
 use crate::causal::done::Done;
 use crate::causal::register;
 
-/// The protocol version that introduced tokens with request IDs.
-pub const REQUESTS_SINCE: u8 = 24;
-
 const PLAIN: u8 = b'c';
 const TYPED: u8 = b't';
 const WITH_REQUESTS: u8 = b'r';

@@ -142,6 +142,11 @@ impl<V: Value> SiblingsOf<V> {
         SiblingsOf { clock: Clock::of_floor(floor), ..SiblingsOf::EMPTY }
     }
 
+    /// Returns siblings in which all the writes in `clock` have been replaced.
+    pub fn replaced(clock: Clock) -> SiblingsOf<V> {
+        SiblingsOf { clock, ..SiblingsOf::EMPTY }
+    }
+
     /// Returns whether there is nothing to store for the key.
     pub fn is_empty(&self) -> bool {
         self.clock.is_empty()

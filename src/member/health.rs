@@ -24,6 +24,8 @@ pub struct Symptoms {
 }
 
 impl Health {
+    pub const WORST: Health = Health(WORST);
+
     /// Updates the score after a round: increments it if there were any symptoms, and decrements it otherwise.
     pub fn note(&mut self, symptoms: Symptoms) {
         self.0 = match symptoms == Symptoms::default() {

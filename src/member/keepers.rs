@@ -61,6 +61,12 @@ impl Keepers {
         self.0.values().flatten().copied()
     }
 
+    /// Returns the first keeper of the first target, and that target.
+    pub fn first(&self) -> Option<(NodeId, NodeId)> {
+        let (&target, keepers) = self.0.first_key_value()?;
+        Some((*keepers.first()?, target))
+    }
+
     /// Returns whether `keeper` has any hints.
     pub fn includes(&self, keeper: NodeId) -> bool {
         self.0.values().any(|all| all.contains(&keeper))

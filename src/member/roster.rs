@@ -35,8 +35,6 @@ pub struct Peer {
     pub beats_slowly: bool,
     /// The member's build version, or `None` unless this generation has gossiped over a connection that is still open.
     pub version: Option<u8>,
-    /// The last version that the member was known to run.
-    pub last_version: Option<u8>,
 }
 
 impl Peer {
@@ -51,7 +49,6 @@ impl Peer {
             suspected: false,
             beats_slowly: false,
             version: None,
-            last_version: None,
         }
     }
 

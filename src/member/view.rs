@@ -125,6 +125,8 @@ pub struct ClusterView {
     heard: bool,
     /// Whether this node has received an accusation against itself since the last round.
     accused: bool,
+    /// Whether inputs were waiting when the current round began.
+    pub is_backlogged: bool,
     every: Duration,
     suspect_after: Duration,
     last_beat: Instant,
@@ -166,6 +168,7 @@ impl ClusterView {
             health: Health::default(),
             heard: false,
             accused: false,
+            is_backlogged: false,
             every,
             suspect_after,
             last_beat: now,
@@ -215,6 +218,10 @@ impl ClusterView {
         let mut unheard = self.unheard.iter().take(LOOKED_AT);
         let unknown = unheard.all(|&node| node != me && self.members.index_of(node).is_none());
         holds(unknown, "a node asks only about unknown members")?;
+        let is_published = self.keepers.first().is_none_or(|(keeper, target)| {
+            self.members.get(keeper).map_or(&self.me.keeps_for, |it| &it.keeps_for).contains(&target)
+        });
+        holds(is_published, "a member is listed as a keeper only for the targets that it publishes")?;
         let first = (self.me.heartbeat as usize).checked_rem(self.members.len()).unwrap_or(0);
         for index in self.members.around(first).take(LOOKED_AT) {
             let Peer { card, heartbeat, .. } = &self.members[index];
@@ -316,15 +323,8 @@ impl ClusterView {
 
     pub fn note_version(&mut self, node: NodeId, version: Option<u8>) {
         if let Some(member) = self.members.get_mut(node) {
-            (member.version, member.last_version) = (version, version.or(member.last_version));
+            member.version = version;
         }
-    }
-
-    /// Returns whether any node ran a build older than `version` when this node last heard from it.
-    pub fn has_seen_older(&self, version: u8) -> bool {
-        self.members
-            .around(0)
-            .any(|index| self.members[index].last_version.is_some_and(|last| last < version))
     }
 
     /// Searches `gossip` for another incarnation of this node: a later generation, a different generation with the same
@@ -435,8 +435,9 @@ impl ClusterView {
             return None;
         }
         let last = (member.card.generation, member.heartbeat);
-        // The heartbeats may be waiting in the queue of a node that is late, and a sole observer convicts alone.
-        if silent <= self.health.stretch(patience) || late && self.count() <= ONE_CONVICTS {
+        // The heartbeats may be waiting in the queue of a busy node, and a sole observer convicts alone.
+        let is_busy = late || self.is_backlogged && silent <= Health::WORST.stretch(patience);
+        if silent <= self.health.stretch(patience) || is_busy && self.count() <= ONE_CONVICTS {
             return (!before).then_some(Change::Withheld(node));
         }
         if self.charges.entry(node).or_default().hear(me, last, now) {
@@ -633,7 +634,7 @@ impl ClusterView {
         if generation > member.card.generation {
             let news = news.in_generation(generation);
             self.keepers.change(node, &member.keeps_for, &news.keeps_for);
-            *member = Peer { last_version: member.last_version, ..Peer::new(&news, now) };
+            *member = Peer::new(&news, now);
             self.rumours.start(index);
             let mut changes: Vec<Change> = [Change::Joined(news.card)].into();
             changes.extend(self.refute(index));

@@ -237,6 +237,19 @@ impl Context<'_> {
         op
     }
 
+    /// Pings the members whose [idle links](crate::node::idle_links) seem slow, and starts to time the replies of the
+    /// members that this node has just `asked` for gossip.
+    pub fn watch_links(&mut self, asked: &[NodeId]) {
+        let now = self.now.mono;
+        for node in self.responses.late_links(self.view, self.config.consistency.timeout, now) {
+            let op = self.ping(node);
+            self.out.facts.extend(self.responses.idle.note_ping(node, op, now).then_some(Fact::LinkOverdue));
+        }
+        for &node in asked {
+            self.responses.idle.note_gossip(node, self.view.generation(node), now);
+        }
+    }
+
     /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not
     /// show in a node's frames.
     pub fn ask_whether_change_ended(&mut self, node: NodeId) {

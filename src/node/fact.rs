@@ -407,4 +407,10 @@ facts! {
     ResendWithheld = "resend_withheld",
     /// A node requested a page again, but the source did not repeat it, because it might still be on its way.
     PageWithheld = "page_withheld",
+    /// A stand-in kept its actor for a key although it had handed off its previous write.
+    StandInResumed = "stand_in_resumed",
+    /// A member that is up answered neither this node's gossip nor its ping in time, so the node now avoids that link.
+    LinkOverdue = "link_overdue",
+    /// A node that was fetching data learned of a former member whose hints a sweep must wait for.
+    LeaverInherited = "leaver_inherited",
 }

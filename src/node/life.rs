@@ -15,6 +15,7 @@ use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::outbox::Halt;
 use crate::node::replica::numbering::OwnLoss;
+use crate::node::responses::prompt;
 
 use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
@@ -98,6 +99,9 @@ pub fn on_gossip(
         at.replica.numbering.confirm_by_gossip(from, gossip.layout);
     }
     cluster.on_gossip(sender, gossip, &mut shared.rng, env);
+    if gossip.answers(shared.identity.node) {
+        shared.responses.idle.note_reply(from, None, prompt(shared.config.consistency.timeout), env.now.mono);
+    }
     at.replica.numbering.note_sweep(gossip.sender.standing.sweep);
     let was_newcomer = at.replica.numbering.is_newcomer();
     if !at.replica.numbering.is_current() {

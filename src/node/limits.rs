@@ -28,6 +28,9 @@ chosen_limits! {
     hints_dropped: usize = 1_024, 1 to 1 << 20;
     /// Hints per target that a round may skip because no replica can currently accept them.
     hints_skipped: usize = 64, 1 to 1 << 20;
+    /// Bytes of memory for the clocks of the writes that a node has coordinated as a stand-in. While the node remembers
+    /// a key's clock, an overwrite during the next outage does not lengthen it.
+    stand_in_bytes: usize = 16 << 20, 0 to 1 << 30;
     /// Additional nodes contacted per request because they keep hints for the key's replicas.
     keepers_asked: usize = 8, 1 to 64;
     /// If a key's values total at most this many bytes, a replica sends all siblings even if only a fingerprint was

@@ -3,6 +3,7 @@
 use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::time::{Duration, Instant};
+use crate::member::keepers::Keepers;
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
@@ -49,6 +50,16 @@ impl<'a> Look<'a> {
     /// Returns the timer that expires next.
     pub fn next_timer(self) -> Option<Timer> {
         self.shared.timers.earliest()
+    }
+
+    /// Returns the members that this node believes to keep hints.
+    pub fn keepers(self) -> &'a Keepers {
+        self.cluster.view().keepers()
+    }
+
+    /// Returns whether `node` has fallen silent and has not responded since.
+    pub fn is_in_doubt(self, node: NodeId) -> bool {
+        self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
     }
 
     /// Returns whether this node knows of `node`.

@@ -26,6 +26,7 @@ use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
+use crate::node::responses::prompt;
 use crate::node::timer::Timer;
 use crate::node::wire::Sender;
 use crate::quorum::write::Ack;
@@ -129,6 +130,7 @@ impl Mechanisms {
             }
             Message::Ping(op) => ctx.send(from, Message::Pong(op)),
             Message::Pong(op) => repair.on_pong(from, op, replica, ctx),
+            Message::Leavers(awaited) => repair.on_leavers(sender, &awaited, replica, ctx),
             Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(sender, None, *exchange, replica, ctx),
             Message::Tagged(tag, exchange) => repair.on_exchange(sender, Some(tag), *exchange, replica, ctx),
@@ -372,6 +374,10 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
     // A higher number comes from an earlier run of this node.
     if let Some(op) = answered.filter(|&op| op < ctx.ops.peek()) {
         ctx.responses.resends.note_answer(sender.node, op, ctx.ops.peek(), ctx.now.mono);
+    }
+    if let Message::Pong(op) = *message {
+        let limit = prompt(ctx.config.consistency.timeout);
+        ctx.responses.idle.note_reply(sender.node, Some(op), limit, ctx.now.mono);
     }
     if message.is_response() {
         ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);

@@ -3,11 +3,13 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{NodeId, OpId};
-use crate::base::limits::{KEY_MAX, SIBLINGS_BYTES_MAX, VALUE_MAX};
+use crate::base::limits::{KEY_MAX, MEMBERS_MAX, SIBLINGS_BYTES_MAX, VALUE_MAX};
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
 use crate::member::gossip::Gossip;
@@ -29,6 +31,8 @@ pub const NO_REPLY: OpId = OpId(0);
 pub const PINGS_SINCE: u8 = 22;
 /// The protocol version that introduced [`Message::Tagged`].
 pub const TAGS_SINCE: u8 = 23;
+/// The protocol version that introduced [`Message::Leavers`].
+pub const LEAVERS_SINCE: u8 = 25;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.
@@ -130,6 +134,8 @@ pub enum Message {
     Pong(OpId),
     /// A request whose reply must carry the same tag, or that reply. Tags expose replies to earlier requests.
     Tagged(OpId, Box<Exchange>),
+    /// "Your sweeps must wait for the hints of these former members, each of which has been silent for this long."
+    Leavers(Vec<(NodeId, Duration)>),
 }
 
 /// The data that one node holds for a key.
@@ -170,6 +176,7 @@ impl Message {
             Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
             Message::Ping(_) | Message::Pong(_) => Some(PINGS_SINCE),
             Message::Tagged(..) => Some(TAGS_SINCE),
+            Message::Leavers(_) => Some(LEAVERS_SINCE),
             Message::Exchange(page) => {
                 matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
                     .then_some(FLOORS_SINCE)
@@ -209,6 +216,7 @@ impl Message {
             | Message::LayoutWanted
             | Message::Stopping
             | Message::Notices(_)
+            | Message::Leavers(_)
             | Message::Layouts(_)
             | Message::Decision(_)
             | Message::Exchange(_)
@@ -259,6 +267,7 @@ impl Message {
         match self {
             Message::Gossip(gossip) | Message::Attested(gossip, _) => gossip.is_valid(),
             Message::Notices(notices) => notices.is_valid(),
+            Message::Leavers(awaited) => awaited.len() <= MEMBERS_MAX,
             Message::Layouts(history) => history.is_valid(),
             Message::Decision(decision) => decision.is_valid(),
             Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {

@@ -32,6 +32,7 @@ pub mod fact;
 pub mod forwarding;
 pub mod hints;
 pub mod identity;
+pub mod idle_links;
 pub mod input;
 pub mod latency;
 pub mod layouts;

@@ -28,6 +28,7 @@ use crate::node::repair::reindex::Reindex;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
+use crate::node::replica::keyspace::IRREPLACEABLE;
 use crate::node::replica::numbering::Numbering;
 use crate::node::replica::store::Store;
 use crate::node::responses::Responses;
@@ -103,7 +104,8 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
 }
 
 fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
-    let (engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
+    let opened = Engine::open_keeping(config.storage.clone(), &IRREPLACEABLE, env.disk);
+    let (engine, recovery) = opened.map_err(|error| {
         let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
         OpenError::Storage(error)

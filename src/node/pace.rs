@@ -57,6 +57,11 @@ impl Punctuality {
         }
     }
 
+    /// Returns whether a response time has been measured after `time`.
+    pub fn is_newer_than(self, time: Instant) -> bool {
+        self.answered.0 > time
+    }
+
     /// Returns whether the latest response took longer than `limit`, or a later request has timed out.
     pub fn exceeds(self, limit: Duration) -> bool {
         self.answered.1 > limit || self.unanswered >= Some(self.answered.0)

@@ -17,9 +17,12 @@
 //!   avoids both overdue coordinators and coordinators whose replicas are overdue.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::time::{Duration, Instant};
+use crate::member::view::ClusterView;
+use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
 use crate::node::resends::Resends;
 
@@ -35,6 +38,12 @@ const WRITES_PER_TOKEN: u32 = 20;
 /// The maximum number of tokens that a coordinator can accumulate.
 const TOKENS_MAX: u32 = 20;
 
+/// Returns the longest response time that counts as prompt, given the request `timeout`. Forwarding a write adds one
+/// round trip to the coordinator's own.
+pub fn prompt(timeout: Duration) -> Duration {
+    timeout.divided(ROUND_TRIPS + 1)
+}
+
 /// The state of a node that has not responded to a request in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absence {
@@ -49,6 +58,7 @@ pub struct Responses {
     pub reads: Pace,
     pub writes: Pace,
     pub resends: Resends,
+    pub idle: IdleLinks,
     /// When each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
@@ -76,6 +86,7 @@ impl Default for Responses {
             reads: Pace::default(),
             writes: Pace::default(),
             resends: Resends::default(),
+            idle: IdleLinks::default(),
             last: BTreeMap::new(),
             silent: BTreeMap::new(),
             probes: BTreeMap::new(),
@@ -135,8 +146,20 @@ impl Responses {
         now: Instant,
     ) -> bool {
         let limit = timeout.divided(ROUND_TRIPS);
+        let punctuality = self.reads.punctuality(node).join(self.writes.punctuality(node));
         self.silence(node, life).is_some_and(|silence| now.since(silence.since) > limit)
-            || self.reads.punctuality(node).join(self.writes.punctuality(node)).exceeds(limit)
+            || punctuality.exceeds(prompt(timeout))
+            || self.idle.overdue(node, life).is_some_and(|pinged| !punctuality.is_newer_than(pinged))
+    }
+
+    /// Returns the members whose [idle links](IdleLinks) need a ping. A link that carries requests needs none, and
+    /// neither does one to a member that is no longer up.
+    pub fn late_links(&mut self, view: &ClusterView, timeout: Duration, now: Instant) -> Vec<NodeId> {
+        self.idle.retain(|node, life, asked| {
+            let punctuality = self.reads.punctuality(node).join(self.writes.punctuality(node));
+            view.usable(node) && view.generation(node) == life && !punctuality.is_newer_than(asked)
+        });
+        self.idle.late(prompt(timeout), now)
     }
 
     /// Returns whether `node` took too long for its latest write, given this request `timeout`, or never answered it.

@@ -165,7 +165,8 @@ impl Node {
             }
             Timer::Gossip => {
                 self.cluster.remember(&mut self.at.replica.store, env.disk);
-                self.cluster.gossip_round(&mut self.shared.rng, env.out);
+                let asked = self.cluster.gossip_round(&mut self.shared.rng, env.out);
+                self.act(env, |_, ctx| ctx.watch_links(&asked));
             }
             Timer::Layout => {
                 if self.follow(env, layouts::look_after) {

@@ -275,6 +275,7 @@ impl Judge {
                 | Observation::Reached { .. }
                 | Observation::ProposalArrived { .. }
                 | Observation::OrderDue { .. }
+                | Observation::ReadBegan { .. }
                 | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => self.replaced(world, *host),
                 Observation::RewriteStarted { host } => self.rewriting(world, *host),

@@ -196,8 +196,25 @@ impl Engine {
     /// is durable; on failure, no data is lost. If the disk is full, the engine uses the reserved space to open the
     /// store and then rejects writes until more space is available.
     pub fn open(config: Config, disk: &mut dyn Disk) -> Result<(Engine, Recovery), OpenError> {
+        Engine::open_keeping(config, &[], disk)
+    }
+
+    /// Like [`Engine::open`], but if the log has a value for one of the `kept` keys, that value also stays in the
+    /// memtable. A read error in the table that recovery writes then cannot hide it.
+    pub fn open_keeping(
+        config: Config,
+        kept: &[&[u8]],
+        disk: &mut dyn Disk,
+    ) -> Result<(Engine, Recovery), OpenError> {
         assert!(config.level0_tables > 0 && config.table_bytes > 0, "the configuration must be valid");
-        let Opened { levels, wal, manifest, next_file, damaged, recovery } = recovery::open(&config, disk)?;
+        let Opened { levels, wal, replayed, manifest, next_file, damaged, recovery } =
+            recovery::open(&config, disk)?;
+        let mut active = Memtable::new(config.memtable_bytes);
+        for key in kept {
+            if let Some(value @ Some(_)) = replayed.get(key, filter::hash(key)) {
+                active.insert(key, value);
+            }
+        }
         let reserve = Reserve::open(config.reserve_bytes, disk)?;
         // Each run starts scrubbing at another table, because a node may restart before a rotation is complete.
         let skipped = mix(next_file, 0).checked_rem(levels.tables().count() as u64);
@@ -205,7 +222,7 @@ impl Engine {
             skipped.and_then(|at| levels.tables().nth(at as usize)).map_or(0, |table| table.number);
         let engine = Engine {
             status: EngineStatus::Open,
-            active: Arc::new(Memtable::new(config.memtable_bytes)),
+            active: Arc::new(active),
             frozen: None,
             reclaim: Reclaim::new(&levels),
             levels,

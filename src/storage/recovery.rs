@@ -64,6 +64,8 @@ pub struct Recovery {
 pub struct Opened {
     pub levels: Levels,
     pub wal: Wal,
+    /// The writes that recovery has replayed and flushed.
+    pub replayed: Arc<Memtable>,
     pub manifest: Manifest,
     pub next_file: u64,
     /// Damaged blocks in live tables.
@@ -128,8 +130,9 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let mut levels = contents.levels;
     numbers.next = numbers.next.max(contents.rest.next_file);
     let recovered = replay.position;
-    if !replay.memtable.is_empty() {
-        let table = flush(config, replay.memtable, recovered, numbers.take(), disk)?;
+    let replayed = Arc::new(replay.memtable);
+    if !replayed.is_empty() {
+        let table = flush(config, replayed.clone(), recovered, numbers.take(), disk)?;
         let added = table.into_iter().map(|table| (0, table)).collect();
         let edit = ManifestEdit { added, ..ManifestEdit::default() };
         levels = levels.apply(&edit).expect("a new table can always be added to level 0");
@@ -158,7 +161,7 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     remove_unused(&files, &levels, disk)?;
     let recovery = Recovery { removed_orphans, orphan_tables, ..replay.found };
     let damaged = rest.damaged.into_iter().collect();
-    Ok(Opened { levels, wal, manifest, next_file: numbers.next, damaged, recovery })
+    Ok(Opened { levels, wal, replayed, manifest, next_file: numbers.next, damaged, recovery })
 }
 
 /// The contents of the data directory before recovery changes anything.
@@ -423,12 +426,12 @@ fn begun_under(log: FileName, disk: &mut dyn Disk) -> Result<Option<u64>, OpenEr
 /// Flushes the recovered writes to a durable table.
 fn flush(
     config: &Config,
-    memtable: Memtable,
+    memtable: Arc<Memtable>,
     newest: Position,
     number: u64,
     disk: &mut dyn Disk,
 ) -> Result<Option<TableMeta>, OpenError> {
-    match Job::flush(config, Arc::new(memtable), newest, number).run(disk, u32::MAX) {
+    match Job::flush(config, memtable, newest, number).run(disk, u32::MAX) {
         Ok(output) => Ok(output.added.into_iter().next()),
         Err(JobError::Write { why, .. }) => Err(OpenError::Disk(why)),
         Err(JobError::Read(_)) => unreachable!("a flush reads no tables"),

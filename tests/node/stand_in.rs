@@ -128,10 +128,9 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write should survive the loss of one hint");
 }
 
-/// A stand-in knows of a write only if it still holds the write's hint or the client's context covers the write. The
-/// stand-in forgets the writes it has handed off but must not reuse their dots.
+/// A new dot covers all earlier writes by its actor, including those that the stand-in has handed off.
 #[test]
-fn a_stand_in_replaces_only_values_held_in_its_hints_or_seen_by_the_client() {
+fn a_stand_in_keeps_its_actor_only_for_a_write_that_replaces_all_its_earlier_ones() {
     let (mut table, replicas, others) = alone();
     let (first, _) = written(table.put(others[0], "key", "first"));
     let (second, context) = written(table.put(others[0], "key", "second"));
@@ -141,15 +140,21 @@ fn a_stand_in_replaces_only_values_held_in_its_hints_or_seen_by_the_client() {
 
     cut_off(&mut table, &others);
     let (third, _) = written(table.request(others[0], put_with("key", "third", Some(context))));
-    assert_ne!(third.actor, second.actor, "a stand-in with no hints for the key should use a new actor");
+    assert_eq!((third.actor, third.counter), (second.actor, second.counter + 1));
     hand_over(&mut table, &others);
     assert_eq!(table.get(replicas[0], "key").0, ["third"]);
 
     cut_off(&mut table, &others);
     let (fourth, _) = written(table.put(others[0], "key", "fourth"));
-    assert_ne!(fourth.actor, third.actor);
+    assert_eq!((fourth.actor, fourth.counter), (third.actor, third.counter + 1));
     hand_over(&mut table, &others);
-    assert_eq!(table.get(replicas[0], "key").0, ["fourth", "third"]);
+    assert_eq!(table.get(replicas[0], "key").0, ["fourth"]);
+
+    cut_off(&mut table, &others);
+    let (fifth, _) = written(table.request(others[0], put_with("key", "fifth", Some(Default::default()))));
+    assert_ne!(fifth.actor, fourth.actor, "an empty context replaces nothing");
+    hand_over(&mut table, &others);
+    assert_eq!(table.get(replicas[0], "key").0, ["fifth", "fourth"]);
     assert_eq!(table.count(Fact::ActorRenewed), 0, "an actor was renewed although no write was lost");
 }
 

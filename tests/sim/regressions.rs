@@ -65,9 +65,14 @@ fn replaying_a_saved_failure_reproduces_the_same_run() {
     let told = out(&replayed);
     assert!(told.contains("still failing (liveness), and the run is identical\nregressions: 1;"), "{told}");
 
+    let original = fs::read_to_string(&saved).expect("the file");
+    fs::write(&saved, original.replace("failed = [\"heal\"]", "failed = [\"hints\"]")).expect("a file");
+    let replayed = inside(&["replay", "sim-results/regressions"]);
+    assert_eq!(code(&replayed), 1, "the same verdict for another reason is a new failure");
+    assert!(out(&replayed).contains("a check fails that did not fail before"), "{}", out(&replayed));
+
     // If the failure no longer occurs, the replay says so.
-    let mended =
-        fs::read_to_string(&saved).expect("the file").replace("settle = \"1ms\"", "settle = \"30s\"");
+    let mended = original.replace("settle = \"1ms\"", "settle = \"30s\"");
     fs::write(&saved, mended).expect("a file");
     let replayed = inside(&["replay", "sim-results/regressions"]);
     assert_eq!(code(&replayed), 1);

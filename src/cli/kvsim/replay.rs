@@ -90,7 +90,7 @@ struct Replayed {
 fn replay_one(loaded: &Loaded, regression: &Regression) -> Replayed {
     let ended = run::run(loaded.scenario.clone(), regression.seed, false, &mut |_| {});
     let now = Record::new(loaded, &ended);
-    let as_expected = now.verdict == regression.verdict;
+    let as_expected = now.verdict == regression.verdict && !fails_another_check(&now, regression);
     let word = if as_expected { "ok  " } else { "FAIL" };
     let mut lines =
         vec![format!("{word} {} (seed {}): {}", loaded.path.display(), regression.seed, regression.story)];
@@ -107,6 +107,14 @@ fn replay_one(loaded: &Loaded, regression: &Regression) -> Replayed {
     Replayed { as_expected, text: lines.join("\n"), object }
 }
 
+/// Returns whether the run fails a check that the recorded run passed. An open failure must not hide a new one.
+fn fails_another_check(now: &Record, regression: &Regression) -> bool {
+    regression
+        .recorded
+        .as_ref()
+        .is_some_and(|then| now.failed.iter().any(|check| !then.failed.contains(check)))
+}
+
 /// Describes how the new verdict compares with the recorded verdict.
 fn outcome(now: &Record, regression: &Regression) -> String {
     let (is, was) = (now.verdict, regression.verdict);
@@ -120,6 +128,10 @@ fn outcome(now: &Record, regression: &Regression) -> String {
     };
     match (is, was) {
         _ if is == was && is == Verdict::Pass => format!("still fixed{run}"),
+        _ if is == was && fails_another_check(now, regression) => {
+            "a check fails that did not fail before: if the cause is the same, add it to `recorded.failed`"
+                .into()
+        }
         _ if is == was => format!("still failing ({is}){run}"),
         (Verdict::Pass, _) => {
             format!("expected {was}, got pass: if the cause is fixed, set verdict = \"pass\" in the file")

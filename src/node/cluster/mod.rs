@@ -221,6 +221,7 @@ impl Cluster {
     pub fn beat(&mut self, hints_for: Vec<NodeId>, config: &Config, env: &mut Env) {
         self.forget_former(Duration::from_millis(config.limits.former_millis), env);
         self.view.keep_for(hints_for);
+        self.view.is_backlogged = env.is_followed;
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
     }
@@ -257,12 +258,13 @@ impl Cluster {
 
     /// Gossips with random members, with some of the members that watch this node, and with each seed whose address
     /// does not match a known member. Contacting such seeds in every round lets a cluster form. It also reconnects two
-    /// halves of a cluster that have forgotten each other.
-    pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
+    /// halves of a cluster that have forgotten each other. Returns the members that are expected to reply.
+    pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) -> Vec<NodeId> {
         let fanout = if core::mem::take(&mut self.is_returning) { FIRST_FANOUT } else { FANOUT };
         let is_member =
             |node| self.placement.as_ref().is_none_or(|placement| placement.member(node).is_some());
-        for node in self.view.targets(rng, fanout, is_member) {
+        let mut targets = self.view.targets(rng, fanout, is_member);
+        for &node in &targets {
             if self.view.usable(node) {
                 self.links.asked(node);
             } else {
@@ -281,6 +283,8 @@ impl Cluster {
             let gossip = Box::new(self.gossip(Audience::Anybody, rng, out));
             out.sends.push(Send { to: Target::Address(address), message: Message::Gossip(gossip) });
         }
+        targets.retain(|&node| self.view.usable(node));
+        targets
     }
 
     fn gossip(&mut self, audience: Audience, rng: &mut Stream, out: &mut Outbox) -> Gossip {

@@ -8,17 +8,22 @@
 //! A member that is declared lost is not a leaver: its hints are given up along with its data. A node that is declared
 //! lost while it is still joining is a leaver, because calling off a join must not cost any acknowledged writes.
 //!
-//! The list is kept on disk, because a restart begins a sweep.
+//! The list is kept on disk, because a restart begins a sweep. The source of a transfer also passes the list on,
+//! because the members that saw a node leave may all be replaced while it is away.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::base::limits::MEMBERS_MAX;
 use crate::base::time::{Duration, Instant};
 use crate::disk::Disk;
 use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::message::{LEAVERS_SINCE, Message};
 use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
+use crate::node::wire::Sender;
 use crate::ring::history::History;
 use crate::ring::placement::Placement;
 
@@ -39,13 +44,25 @@ struct Leaver {
     /// Whether the leaver may have hints. Only a responsive leaver with the newest layout can report that it has none.
     has_hints: bool,
     seen: Instant,
+    /// How long the leaver had already been silent at `seen`, according to the member that reported it.
+    earlier: Duration,
+}
+
+impl Leaver {
+    fn new(has_hints: bool, now: Instant) -> Leaver {
+        Leaver { has_hints, seen: now, earlier: Duration::ZERO }
+    }
+
+    fn silence(&self, now: Instant) -> Duration {
+        Duration(now.since(self.seen).0.saturating_add(self.earlier.0))
+    }
 }
 
 impl Leavers {
     /// Loads the list. If it is unreadable, the other members' lists still hold up the sweep.
     pub fn open(store: &mut Store, now: Instant, disk: &mut dyn Disk) -> Leavers {
         let saved: Vec<(NodeId, bool)> = store.note(keyspace::LEAVERS, disk).unwrap_or_default();
-        let nodes = saved.iter().map(|&(node, has_hints)| (node, Leaver { has_hints, seen: now })).collect();
+        let nodes = saved.iter().map(|&(node, has_hints)| (node, Leaver::new(has_hints, now))).collect();
         Leavers { nodes, saved }
     }
 
@@ -58,12 +75,37 @@ impl Leavers {
             if is_lost(after, node) && has_joined(node) {
                 self.nodes.remove(&node);
             } else {
-                self.nodes.entry(node).or_insert(Leaver { has_hints: true, seen: ctx.now.mono });
+                self.nodes.entry(node).or_insert(Leaver::new(true, ctx.now.mono));
             }
         }
         self.nodes.retain(|&node, _| {
             before.id().founding == after.id().founding && after.newest().member(node).is_none()
         });
+        self.round(store, ctx);
+    }
+
+    /// Tells a node that is fetching data which leavers to wait for. A responsive leaver without any known hints is
+    /// omitted: it may be stopped before the recipient has ever heard from it.
+    pub fn tell(&self, to: Sender, ctx: &mut Context) {
+        let is_pending = |node| !ctx.view.usable(node) || ctx.view.keepers().includes(node);
+        let awaited = self.nodes.iter().filter(|&(&node, leaver)| leaver.has_hints && is_pending(node));
+        let awaited: Vec<_> =
+            awaited.map(|(&node, leaver)| (node, leaver.silence(ctx.now.mono))).take(MEMBERS_MAX).collect();
+        if !awaited.is_empty() && to.version >= LEAVERS_SINCE {
+            ctx.send(to.node, Message::Leavers(awaited));
+        }
+    }
+
+    /// Adds the leavers that the source of a transfer is waiting for. Their waits do not start over.
+    pub fn inherit(&mut self, awaited: &[(NodeId, Duration)], store: &mut Store, ctx: &mut Context) {
+        let Some(layout) = ctx.placement.map(Placement::layout) else { return };
+        for &(node, earlier) in awaited {
+            let is_new = node != ctx.me() && layout.member(node).is_none() && !self.nodes.contains_key(&node);
+            if is_new && self.nodes.len() < MEMBERS_MAX {
+                self.nodes.insert(node, Leaver { earlier, ..Leaver::new(true, ctx.now.mono) });
+                ctx.fact(Fact::LeaverInherited);
+            }
+        }
         self.round(store, ctx);
     }
 
@@ -79,9 +121,9 @@ impl Leavers {
                 leaver.has_hints = ctx.view.keepers().includes(node) || leaver.has_hints && !is_informed;
             }
             if is_usable || !layout.is_some_and(|layout| ctx.view.is_in_touch(layout)) {
-                leaver.seen = ctx.now.mono;
+                *leaver = Leaver::new(leaver.has_hints, ctx.now.mono);
             }
-            ctx.now.mono.since(leaver.seen) < patience
+            leaver.silence(ctx.now.mono) < patience
         });
         let list: Vec<_> = self.nodes.iter().map(|(&node, leaver)| (node, leaver.has_hints)).collect();
         if list != self.saved && store.write(keyspace::LEAVERS, &list, ctx.disk).is_ok() {
@@ -97,7 +139,8 @@ impl Leavers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::Bench;
+    use crate::base::id::Generation;
+    use crate::node::testing::{Bench, ME};
 
     #[test]
     fn a_restarted_node_waits_for_at_least_an_hour_and_then_gives_up_for_good() {
@@ -116,5 +159,41 @@ mod tests {
                 }
             });
         }
+    }
+
+    const LEAVER: NodeId = NodeId(9);
+
+    fn inherited(bench: &mut Bench) -> Leavers {
+        let mut leavers = Leavers::default();
+        let awaited = [ME, NodeId(2), LEAVER].map(|node| (node, Duration::from_secs(3_590)));
+        bench.act(|replica, ctx| leavers.inherit(&awaited, &mut replica.store, ctx));
+        leavers
+    }
+
+    #[test]
+    fn an_inherited_wait_does_not_start_over() {
+        let mut bench = Bench::new(3);
+        let mut leavers = inherited(&mut bench);
+        for (seconds, awaited) in [(9, &[LEAVER][..]), (1, &[])] {
+            bench.pass(Duration::from_secs(seconds));
+            bench.act(|replica, ctx| leavers.round(&mut replica.store, ctx));
+            assert_eq!(leavers.with_hints().collect::<Vec<_>>(), awaited);
+        }
+    }
+
+    #[test]
+    fn the_list_goes_only_to_a_build_that_can_read_it() {
+        let mut bench = Bench::new(3);
+        let (leavers, layout) = (inherited(&mut bench), bench.placement.id());
+        bench.pass(Duration::from_secs(5));
+        for (node, version) in [(NodeId(2), LEAVERS_SINCE - 1), (NodeId(3), LEAVERS_SINCE)] {
+            bench.act(|_, ctx| {
+                leavers.tell(Sender { node, generation: Generation::nth(1), layout, version }, ctx);
+            });
+        }
+        assert_eq!(
+            bench.sent(),
+            [(NodeId(3), Message::Leavers([(LEAVER, Duration::from_secs(3_595))].into()))]
+        );
     }
 }

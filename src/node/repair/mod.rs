@@ -47,7 +47,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::limits::Limits;
@@ -155,6 +155,19 @@ impl Repair {
         self.merkle.deliveries.on_pong(from, op, replica, ctx);
     }
 
+    /// Handles a source's list of leavers. A list from another layout may name a node that has since been given up.
+    pub fn on_leavers(
+        &mut self,
+        from: Sender,
+        awaited: &[(NodeId, Duration)],
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
+        if ctx.placement.is_some_and(|placement| placement.id() == from.layout) {
+            self.sweep.leavers.inherit(awaited, &mut replica.store, ctx);
+        }
+    }
+
     /// Sends any delayed requests that are now due.
     pub fn resume(&mut self, replica: &Replica, ctx: &mut Context) {
         self.rebuild.ask(replica, ctx);
@@ -235,6 +248,7 @@ impl Repair {
             }
             Action::Supply { pass, part, wanted } => {
                 if let Some(page) = self.supply((from, pass), part, wanted, shared, replica, ctx) {
+                    self.sweep.leavers.tell(sender, ctx);
                     self.sent_pages.send(from, tag, page, replica, ctx);
                 }
             }

@@ -8,6 +8,7 @@ pub mod completeness;
 pub mod fence;
 pub mod fingerprint;
 pub mod floor;
+pub mod guest_writes;
 pub mod hint_store;
 pub mod ingest;
 pub mod jobs;

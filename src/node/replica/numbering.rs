@@ -25,6 +25,7 @@ use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
+use crate::node::replica::guest_writes::{GuestWrite, GuestWrites};
 use crate::ring::layout::LayoutId;
 
 /// The number of gossip rounds for which a cluster's founder waits to hear from an older cluster.
@@ -70,6 +71,7 @@ pub struct Numbering {
     /// For each key, the last dot that this node assigned as a stand-in. An entry is removed when the node no longer
     /// keeps a hint for the key.
     as_stand_in: BTreeMap<Bytes, Dot>,
+    pub(in crate::node) guest_writes: GuestWrites,
 }
 
 /// A loss of the node's own writes, not yet recorded in the identity file.
@@ -119,6 +121,7 @@ impl Numbering {
             loss: None,
             last_stamp: WallTime::default(),
             as_stand_in: BTreeMap::new(),
+            guest_writes: GuestWrites::default(),
         }
     }
 
@@ -268,6 +271,7 @@ impl Numbering {
     /// Starts the series recorded in `identity`.
     pub fn begin_series(&mut self, identity: &Identity) {
         self.base = base_of_series(identity.series, self.epochs.next()).max(next_base(self.base));
+        self.guest_writes = GuestWrites::default();
     }
 
     /// Returns the loss, if any, that has yet to be recorded in the identity file.
@@ -382,6 +386,13 @@ impl Numbering {
         last.counter > self.run_base || (is_confirmed && last.counter > self.sure_above)
     }
 
+    /// Returns this node's latest write to a key as a stand-in, if the write's hint is gone. The write must belong to
+    /// the present series, because a sweep retires the actors of earlier ones.
+    pub fn handed_off(&self, key: &Bytes) -> Option<&GuestWrite> {
+        let is_wanted = self.is_current && !self.as_stand_in.contains_key(key);
+        self.guest_writes.get(key).filter(|last| is_wanted && last.dot.series() == self.series())
+    }
+
     /// Returns the actor for the next write to a key that this node does not replicate. `known` is the clock of this
     /// node's hints for the key.
     ///
@@ -402,7 +413,7 @@ impl Numbering {
     }
 
     /// Records that this node no longer keeps a hint for the key. The node's next write to that key gets a new actor,
-    /// which is always safe.
+    /// which is always safe, unless it replaces the write that was [handed off](Numbering::handed_off).
     pub fn hint_gone(&mut self, key: &Bytes) {
         self.as_stand_in.remove(key);
     }

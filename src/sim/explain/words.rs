@@ -255,6 +255,7 @@ pub fn message(message: &Message) -> String {
             format!("news about members{asks}{accused}")
         }
         Message::Stopping => "announces that it is stopping".into(),
+        Message::Leavers(_) => "the former members that may still have hints".into(),
         Message::Notices(_) => "notices about scaling".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(history) => format!("the layouts up to version {}", history.id().version),

@@ -94,6 +94,21 @@ pub trait Inspect {
         self.node().look().knows(other)
     }
 
+    /// Returns whether this node knows of any node that keeps hints.
+    fn knows_keepers(&self) -> bool {
+        !self.node().look().keepers().is_empty()
+    }
+
+    /// Returns whether this node believes that `keeper` responds and has hints for `target`.
+    fn expects_hints(&self, keeper: NodeId, target: NodeId) -> bool {
+        self.node().look().keepers().keeps(keeper, target) && !self.node().look().is_in_doubt(keeper)
+    }
+
+    /// Returns the random number that identifies this node's disk.
+    fn birth(&self) -> u64 {
+        self.node().look().birth()
+    }
+
     /// Returns the members that this node considers down.
     fn down(&self) -> impl Iterator<Item = NodeId> {
         self.node().look().down()
@@ -107,7 +122,7 @@ pub trait Inspect {
     /// Returns whether a layout in force lists this node with a disk other than its current one.
     fn has_unlisted_disk(&self) -> bool {
         let mut layouts = self.placement().into_iter().flat_map(|placement| placement.history().layouts());
-        let birth = self.node().look().birth();
+        let birth = self.birth();
         layouts.any(|layout| layout.member(self.id()).is_some_and(|member| member.birth != birth))
     }
 

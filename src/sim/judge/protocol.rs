@@ -8,14 +8,25 @@
 //! - [`floors`]: a sweep ends only if every replica has every older write, and no replica then forgets one.
 //! - [`losses`]: a node with a new disk waits for the data, and peers help a node to recognise an old disk.
 //!
+//! It also compares what a node does with what the other nodes have told it:
+//!
+//! - [`stages`]: no node runs ahead in a sweep.
+//! - [`transfers`]: a slot is complete only once its sources have sent their data.
+//! - [`layouts`]: a node stands by its vote, and lists no keys for a node with an old layout.
+//! - [`sloppy_reads`]: a read waits for the nodes that keep hints.
+//!
 //! A node is exempt while its disk is damaged. All nodes are exempt once a second cluster has been founded, because
 //! dots and series then lose their meaning.
 
 pub mod claims;
 pub mod floors;
+pub mod layouts;
 pub mod losses;
 pub mod replies;
+pub mod sloppy_reads;
+pub mod stages;
 pub mod subject;
+pub mod transfers;
 
 use std::format;
 
@@ -27,9 +38,14 @@ use self::subject::Subject;
 use crate::node::cluster::testimony::Testimony;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::repair::exchange::Exchange;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::protocol::layouts::LayoutRules;
+use crate::sim::judge::protocol::sloppy_reads::SloppyReads;
+use crate::sim::judge::protocol::stages::Stages;
+use crate::sim::judge::protocol::transfers::Transfers;
 use crate::sim::judge::stable::{Setback, StableStorage};
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
@@ -44,6 +60,10 @@ pub struct Protocol {
     claims: Claims,
     floors: Floors,
     losses: Losses,
+    stages: Stages,
+    transfers: Transfers,
+    layouts: LayoutRules,
+    reads: SloppyReads,
     frames: u64,
     broken: u8,
     findings: Findings,
@@ -51,12 +71,16 @@ pub struct Protocol {
 
 impl Protocol {
     pub fn new(hosts: usize) -> Protocol {
-        let (floors, losses, findings) = Default::default();
+        let (floors, losses, stages, transfers, layouts, reads, findings) = Default::default();
         Protocol {
             replies: Replies::new(hosts),
             claims: Claims::new(hosts),
             floors,
             losses,
+            stages,
+            transfers,
+            layouts,
+            reads,
             frames: 0,
             broken: 0,
             findings,
@@ -75,10 +99,31 @@ impl Protocol {
         }
         let subject = |host| Subject::on(host, world, ghost, stable);
         let floor = |host: usize| world.hosts()[host].node.as_ref().map_or(0, Core::floor);
+        let placement = |host: usize| world.hosts()[host].node.as_ref().and_then(Core::placement);
+        self.reads.observe(observation, world.observations());
         let finding = match *observation {
-            Observation::Sent { from, to, ref message, .. } => self.sent(from, to, message, subject(from)),
+            Observation::Sent { from, to, ref message, .. } => {
+                if is_transfer(message) {
+                    self.transfers.note_page(from, to, world);
+                }
+                self.sent(from, to, message, subject(from))
+            }
+            Observation::ReadBegan { host, operation } => {
+                subject(host).inspect(|subject| self.reads.began(operation, subject));
+                None
+            }
+            Observation::Answered { operation, .. } => subject(world.history()[operation].node as usize - 1)
+                .and_then(|subject| self.reads.answered(operation, &subject)),
+            Observation::Reborn { host } => {
+                self.transfers.reborn(host, placement(host), world.now());
+                None
+            }
             Observation::Started { host } => {
                 self.replies.started(host);
+                self.transfers.started(host);
+                self.stages.started(host);
+                self.transfers.adopted(host, placement(host));
+                self.stages.adopted(host, placement(host), world.now());
                 self.floors.note(floor(host));
                 subject(host).inspect(|subject| self.losses.started(subject));
                 self.claims.begin_series(host, subject(host));
@@ -100,7 +145,11 @@ impl Protocol {
             Observation::Believes { host } => {
                 subject(host).and_then(|subject| self.claims.believes(&subject))
             }
-            Observation::Adopted { host } => subject(host).and_then(|subject| replies::adopted(&subject)),
+            Observation::Adopted { host } => {
+                self.transfers.adopted(host, placement(host));
+                self.stages.adopted(host, placement(host), world.now());
+                subject(host).and_then(|it| replies::adopted(&it).or_else(|| self.layouts.adopted(&it)))
+            }
             _ => None,
         };
         self.report(finding);
@@ -121,12 +170,19 @@ impl Protocol {
                 self.replies.note_request(from, message);
                 let sender = sender?;
                 let finding = self.replies.check(to, message, &sender);
-                return finding.or_else(|| self.losses.showed(|| self.replies.shown(to, message), &sender));
+                let shown = || self.replies.shown(to, message);
+                return finding
+                    .or_else(|| self.losses.showed(shown, &sender))
+                    .or_else(|| self.transfers.showed(|| Some(shown()?.0), &sender))
+                    .or_else(|| self.layouts.sent(to, message, &sender));
             }
         };
         self.claims.note_accusations(from, gossip);
+        let ahead = self.stages.gossiped(from, &gossip.sender, sender.as_ref());
         self.losses
             .gossiped(to, gossip, testimony, sender.as_ref())
+            .or(ahead)
+            .or_else(|| self.transfers.claimed(gossip.sender.standing.whole, sender.as_ref()?))
             .or_else(|| self.claims.check(gossip, &sender?))
     }
 
@@ -156,6 +212,11 @@ impl Protocol {
             format!("{} frames and {} sweeps followed the rules", self.frames, self.floors.checked());
         self.findings.clone().conclude("protocol", looked_at)
     }
+}
+
+fn is_transfer(message: &Message) -> bool {
+    let (Message::Exchange(page) | Message::Tagged(_, page)) = message else { return false };
+    matches!(**page, Exchange::Transferred { .. } | Exchange::TransferredWithFloor { .. })
 }
 
 #[cfg(test)]

@@ -37,6 +37,8 @@ pub enum Observation {
         /// The number of stand-ins whose on-disk hints for the write count towards the quorum.
         hints: u8,
     },
+    /// A node is about to process a client's read. `operation` is the read's index in the history.
+    ReadBegan { host: usize, operation: usize },
     /// A coordinator answered a read while the client was still waiting for the response.
     Answered {
         /// The operation's index in the history.

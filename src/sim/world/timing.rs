@@ -64,7 +64,7 @@ pub fn kind_of(message: &Message) -> &'static str {
         Message::Fetched { .. } | Message::Listed { .. } => "fetched",
         Message::Register { .. } => "register",
         Message::Registered { .. } => "registered",
-        Message::Exchange(_) | Message::Tagged(..) => "exchange",
+        Message::Exchange(_) | Message::Tagged(..) | Message::Leavers(_) => "exchange",
     }
 }
 

@@ -2,8 +2,7 @@
 
 use crate::base::few::Few;
 use crate::base::id::ClusterId;
-use crate::causal::context::{self, REQUESTS_SINCE};
-use crate::causal::done::Done;
+use crate::causal::context;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -31,17 +30,9 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx:
         true => context::seal_revision(siblings.clock()),
         // A client that overwrites a deleted counter needs a context that covers the counter's remaining state.
         false if stored.is_typed() => context::seal_typed(ctx.identity.cluster, key, siblings.clock()),
-        false => context::seal_with(ctx.identity.cluster, key, siblings.clock(), &requests(stored, ctx)),
+        false => context::seal_with(ctx.identity.cluster, key, siblings.clock(), &stored.standing_requests()),
     });
     Outcome::Found { values, is_deleted, context, sources }
-}
-
-/// Returns the requests for a context to name. There are none while an older build would reject the context.
-fn requests(stored: &Siblings, ctx: &Context) -> Done {
-    match stored.done().entries().is_empty() || ctx.view.has_seen_older(REQUESTS_SINCE) {
-        true => Done::EMPTY,
-        false => stored.standing_requests(),
-    }
 }
 
 /// Returns the outcome for a key that holds either a value of a convergent type or values of several types. Returns
@@ -61,26 +52,5 @@ fn typed(
             let until = siblings.until();
             siblings.view(holds).map(|view| Outcome::Typed { view, until, context, sources })
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::id::{NodeId, RequestId};
-    use crate::base::time::WallTime;
-    use crate::causal::dot::{Actor, Write};
-    use crate::node::testing::Bench;
-
-    #[test]
-    fn a_context_names_no_requests_until_every_older_build_has_been_replaced() {
-        let (mut bench, mut stored) = (Bench::new(5), Siblings::default());
-        let (actor, id) = (Actor::of_life(NodeId(1), 0), Some(RequestId { client: 7, number: 1 }));
-        stored.put(Write { actor, above: 0, stamp: WallTime(5), id }, None, Some("v".into()));
-        let named = [Some(REQUESTS_SINCE - 1), None, Some(REQUESTS_SINCE)].map(|version| {
-            bench.view.note_version(NodeId(5), version);
-            bench.act(|_, ctx| requests(&stored, ctx).entries().len())
-        });
-        assert_eq!(named, [0, 0, 1]);
     }
 }

@@ -173,9 +173,13 @@ impl Writes {
     }
 
     /// Remembers the dot of a write if this node is about to keep a hint with that dot. If the node keeps no such hint,
-    /// the dot will be missing from its hints for the key, so its next write to the key must use a new actor.
+    /// the dot will be missing from its hints for the key, so only the clock in memory lets it keep its actor.
     fn remember_as_stand_in(&self, op: OpId, replica: &mut Replica, ctx: &Context) {
         let Some(write) = self.open.get(&op) else { return };
+        if write.source == Source::Hints {
+            let bytes_max = ctx.config.limits.stand_in_bytes;
+            replica.numbering.guest_writes.note(&write.key, write.dot, &write.siblings, bytes_max);
+        }
         if write.tally.stands_in(ctx.me()) {
             replica.numbering.numbered_as_stand_in(&write.key, write.dot);
         } else {

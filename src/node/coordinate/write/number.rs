@@ -21,6 +21,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
 use crate::node::coordinate::write::state::{Source, WriteOp};
 use crate::node::fact::Fact;
+use crate::node::replica::guest_writes::GuestWrite;
 use crate::node::replica::hint_store;
 use crate::node::replica::numbering::{Certainty, Numbering};
 use crate::node::replica::store::{Previous, StoreError, Stored};
@@ -47,6 +48,8 @@ enum Basis<'a> {
     /// The data that this node holds as one of the given replicas.
     Data(Certainty, &'a [NodeId]),
     Hints,
+    /// The hints, for a write that replaces all that this actor has handed off.
+    HandedOff(Actor),
 }
 
 impl Basis<'_> {
@@ -146,12 +149,40 @@ pub fn number_hints(
     ctx: &mut Context,
 ) -> Result<Numbered, Rejection> {
     let hints = hint_store::load_all(&mut replica.store, &request.key, replicas, ctx.disk);
-    let hints = hints.map_err(|error| refuse(error, ctx))?;
-    let numbered = number(&hints, Basis::Hints, request, &mut replica.numbering, ctx)?;
+    let mut hints = hints.map_err(|error| refuse(error, ctx))?;
+    let basis =
+        resume_actor(&mut hints, request, &replica.numbering, ctx).map_or(Basis::Hints, Basis::HandedOff);
+    let numbered = number(&hints, basis, request, &mut replica.numbering, ctx)?;
     let numbered = numbered.expect("a stand-in can always fall back to a new actor");
     // Without its own hint, this node would need a new actor for every write, until no replica could merge them all.
     replica.admit_hint(&request.key, &numbered.siblings).map_err(|error| refuse(error, ctx))?;
     Ok(numbered)
+}
+
+/// Returns the actor of a stand-in's [previous write](crate::node::replica::guest_writes) if `request` replaces all of
+/// that actor's writes. For a plain write, also adds their clock to the `hints`.
+fn resume_actor(
+    hints: &mut Siblings,
+    request: &Request,
+    numbering: &Numbering,
+    ctx: &mut Context,
+) -> Option<Actor> {
+    let GuestWrite { dot, clock } = numbering.handed_off(&request.key)?;
+    if let Some(token) = token(request) {
+        ctx.open_token(&request.key, token).ok().filter(|seen| seen.contiguous(dot.actor) >= dot.counter)?;
+    } else {
+        let overwrites = matches!(
+            request.command,
+            Command::Delete { .. } | Command::Put { expiry: Expiry::Never | Expiry::At(_), .. }
+        );
+        // An attempt that has replaced anything can no longer be dropped along with its retry.
+        if !overwrites || request.id.is_some() {
+            return None;
+        }
+        hints.join(&Siblings::replaced(clock.clone()));
+    }
+    ctx.fact(Fact::StandInResumed);
+    Some(dot.actor)
 }
 
 /// Assigns a second dot to the plain write `first` and stores the write again, because nodes have reported versions
@@ -321,8 +352,10 @@ fn choose_actor<V: Value>(
     numbering: &mut Numbering,
     ctx: &Context,
 ) -> Option<Actor> {
-    let Basis::Data(certainty, replicas) = basis else {
-        return Some(numbering.stand_in_actor(&request.key, before.clock()));
+    let (certainty, replicas) = match basis {
+        Basis::Data(certainty, replicas) => (certainty, replicas),
+        Basis::Hints => return Some(numbering.stand_in_actor(&request.key, before.clock())),
+        Basis::HandedOff(actor) => return Some(actor),
     };
     let missing = seen.and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
     numbering.note_missing(missing);

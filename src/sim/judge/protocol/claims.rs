@@ -110,9 +110,7 @@ impl Keeper {
         }
         let (hint, since) = (hint.clone(), *since);
         self.unannounced = None;
-        // Read errors can hide a hint from the node itself.
-        let StableHint { target, key, .. } =
-            Some(&hint).filter(|hint| node.node.keeps_hint(&hint.key) && is_held(hint, node))?;
+        let StableHint { target, key, .. } = Some(&hint).filter(|hint| is_held(hint, node))?;
         let deed = format!(
             "still had not announced that it keeps hints for {target}, although it has had one since {since}"
         );

@@ -7,14 +7,17 @@ use std::vec::Vec;
 
 use super::*;
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Write};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Gossip;
+use crate::node::cluster::decision::{Decision, DecisionStep};
+use crate::node::listing::{KeyPage, ListRange};
 use crate::node::message::Held;
+use crate::quorum::ballot::{Answer, Ballot};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::sim::drive::simulation::Simulation;
@@ -333,4 +336,86 @@ fn a_clock_may_go_back_only_if_its_key_was_removed_without_a_floor() {
     };
     assert_eq!(judged(false), ["clock-set-back"]);
     assert!(judged(true).is_empty());
+}
+
+/// Runs a correct cluster, but lets `distort` change or hide each observation. Returns the kinds of the findings.
+fn distorted(
+    text: &str,
+    until: u64,
+    distort: impl Fn(Observation) -> Option<Observation>,
+) -> Vec<&'static str> {
+    let (mut simulation, mut protocol) = (simulation(text, at(0)), Protocol::new(5));
+    while simulation.world.now() < at(until) {
+        simulation.step().expect("an event is pending");
+        for observation in simulation.world.observations().iter().cloned().filter_map(&distort) {
+            observe(&mut protocol, &simulation, &observation);
+        }
+    }
+    assert!(simulation.judge.protocol().check().ok, "the true observations follow the rules");
+    kinds(&protocol).into_iter().collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn hide(is_hidden: impl Fn(usize, &Message) -> bool) -> impl Fn(Observation) -> Option<Observation> {
+    move |seen| match &seen {
+        Observation::Sent { from, message, .. } if is_hidden(*from, message) => None,
+        _ => Some(seen),
+    }
+}
+
+/// Returns a scenario in which n4 joins after two seconds.
+fn growing() -> std::string::String {
+    QUIET.replace("nodes = 3", "nodes = 4\nfounders = 3")
+        + "\n[[fault]]\nrestart = { at = '2s', node = 'n4' }"
+}
+
+#[test]
+fn a_sweep_must_wait_for_the_report_of_every_member() {
+    assert_eq!(distorted(QUIET, 4_000, hide(|from, _| from == 2)), ["sweep-ran-ahead"]);
+}
+
+#[test]
+fn a_new_member_must_hear_from_each_replica_that_it_replaces() {
+    let one_source = hide(|from, message| from == 2 && is_transfer(message));
+    assert_eq!(distorted(&growing(), 4_000, one_source), ["source-skipped"]);
+}
+
+#[test]
+fn a_read_must_wait_for_the_keepers_of_hints() {
+    // With one of its two replicas down, a read depends on a stand-in.
+    let text = QUIET.replace("nodes = 3", "nodes = 4\nn = 2").replace("'2s'", "'4s'")
+        + "\n[[fault]]\ncrash = { at = '1200ms', node = 'n3', on = 'now' }";
+    let hints = hide(|_, message| matches!(message, Message::Fetched { held: Held::Hints(_), .. }));
+    assert_eq!(distorted(&text, 4_000, hints), ["keeper-not-awaited"]);
+}
+
+#[test]
+fn a_node_must_keep_its_vote_until_it_adopts_the_layout() {
+    let simulation = simulation(QUIET, at(1_000));
+    let judge = |next| {
+        let (ballot, answer) = (Ballot { round: 1, node: NodeId(2) }, Answer::Accepted { remembers: true });
+        let message =
+            Message::Decision(Box::new(Decision { next, ballot, step: DecisionStep::Answer(answer) }));
+        judged(
+            &simulation,
+            &[Observation::Sent { from: 0, to: 1, message, bytes: 0 }, Observation::Adopted { host: 0 }],
+        )
+    };
+    let current = node(&simulation, 0).sender().layout;
+    assert_eq!(judge(current.next()), ["vote-forgotten"]);
+    assert!(judge(current).is_empty());
+}
+
+#[test]
+fn a_node_must_not_list_a_moved_slot_for_a_node_with_the_old_layout() {
+    let text = growing() + "\n[[fault]]\npartition = { at = '1900ms', groups = [['n3']] }";
+    let mut simulation = simulation(&text, at(2_000));
+    run_to(&mut simulation, |it| node(it, 0).sender().layout != node(it, 2).sender().layout);
+    let placement = node(&simulation, 0).placement().expect("the cluster has formed");
+    for slot in placement.runs().map(|run| Slot(run.start)) {
+        let range = Box::new(ListRange { from: (slot, Bytes::default()), to: Slot(slot.0 + 1), max: 1 });
+        let page = Some(Box::new(KeyPage { entries: Vec::new(), next: None }));
+        let found =
+            replied(&simulation, 0, Message::List { op: OP, range }, Message::Listed { op: OP, page });
+        assert_eq!(found == ["outdated-listing"], placement.owns(NodeId(4), slot));
+    }
 }

@@ -25,6 +25,13 @@ impl World {
     }
 
     pub(super) fn note_input(&mut self, to: usize, input: &Input) {
+        if let Input::Client { tag, request, .. } = input
+            && !request.command.is_write()
+            && let Some(open) = &self.clients[(tag.0 >> 32) as usize].open
+            && open.ordinal == tag.0 as u32
+        {
+            self.observations.push(Observation::ReadBegan { host: to, operation: open.index });
+        }
         let Input::Peer { from, message } = input else { return };
         if let Message::Forwarded { op, .. } = *message {
             self.observations.push(Observation::Relays { host: to, op });

@@ -1,0 +1,98 @@
+//! [`Stages`]: checks that a node completes a stage of a sweep only after all participants have reported the previous
+//! one. A node that runs ahead loses data only if a hint is in flight at that very moment.
+
+use std::collections::BTreeMap;
+use std::format;
+
+use crate::base::id::NodeId;
+use crate::base::time::{Duration, Instant};
+use crate::member::gossip::{News, SweepProgress};
+use crate::ring::placement::Placement;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::protocol::subject::Subject;
+use crate::sim::world::fault::FaultKind;
+
+const NAMES: [&str; 4] = ["numbered", "delivered", "compared", "known"];
+/// How long a sweep must wait for a silent leaver, less a margin for clock drift.
+const AWAITED: Duration = Duration::from_secs(3_000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Stages {
+    /// The highest floor that any node has reported. Other nodes may take it over without going through the stages.
+    swept: u32,
+    reports: BTreeMap<NodeId, Reports>,
+    /// What the node on each host has done since it started.
+    sweepers: BTreeMap<usize, Sweeper>,
+}
+
+/// The most that a node has ever claimed in its gossip.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Reports {
+    stages: [u32; 4],
+    /// The newest layout version under which the node has had no hints.
+    hintless: u32,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Sweeper {
+    placement: Option<Placement>,
+    /// The node's last report under this placement.
+    stages: Option<[u32; 4]>,
+    /// The members that the node has seen leave in good order, each with the layout version and the time.
+    leavers: BTreeMap<NodeId, (u32, Instant)>,
+}
+
+impl Stages {
+    pub fn started(&mut self, host: usize) {
+        self.sweepers.remove(&host);
+    }
+
+    /// Records that the node on `host` has begun to use `placement`.
+    pub fn adopted(&mut self, host: usize, placement: Option<&Placement>, now: Instant) {
+        let sweeper = self.sweepers.entry(host).or_default();
+        let before = core::mem::replace(&mut sweeper.placement, placement.cloned());
+        sweeper.stages = None;
+        let Some((before, after)) = before.zip(placement) else { return };
+        for node in before.layout().nodes().filter(|&node| after.layout().member(node).is_none()) {
+            sweeper.leavers.insert(node, (after.id().version, now));
+        }
+        let layouts = || before.history().layouts().iter().chain(after.history().layouts());
+        sweeper.leavers.retain(|&node, _| !layouts().any(|layout| layout.is_lost(node)));
+    }
+
+    /// Checks what the node on `host` says of itself.
+    pub fn gossiped(&mut self, host: usize, news: &News, node: Option<&Subject>) -> Option<Finding> {
+        let SweepProgress { numbered, delivered, compared, known } = news.standing.sweep;
+        let stages = [numbered, delivered, compared, known];
+        let swept = self.swept;
+        self.swept = swept.max(known);
+        let reports = self.reports.entry(news.card.node).or_default();
+        reports.stages = core::array::from_fn(|stage| reports.stages[stage].max(stages[stage]));
+        if news.keeps_for.is_empty() {
+            reports.hintless = reports.hintless.max(news.standing.whole.version);
+        }
+        let sweeper = self.sweepers.get_mut(&host)?;
+        // Just after a start, a node has not published its floor yet.
+        let before = sweeper.stages.replace(stages).filter(|&before| before != [0; 4])?;
+        let stage = (1..NAMES.len()).rfind(|&stage| stages[stage] > before[stage].max(swept))?;
+        let node = node.filter(|node| node.has_lost_nothing() && !node.world.scenario().may_force())?;
+        let placement = node.node.placement().filter(|&it| sweeper.placement.as_ref() == Some(it))?;
+        let reports = |other| self.reports.get(&other).copied().unwrap_or_default();
+        let is_timed = node.world.faults().iter().all(|fault| fault.action.kind() != FaultKind::Clock);
+        let leavers = sweeper.leavers.iter().filter(|&(&leaver, &(version, left))| {
+            is_timed && reports(leaver).hintless < version && node.world.now().since(left) < AWAITED
+        });
+        let mut participants = placement.layout().nodes().chain(leavers.map(|(&leaver, _)| leaver));
+        let is_behind =
+            |&other: &NodeId| other != news.card.node && reports(other).stages[stage - 1] < stages[stage];
+        let behind = participants.find(is_behind).filter(|_| !placement.history().is_changing())?;
+        let deed = format!(
+            "reported series {} as {}, but {behind} had never reported it as {}",
+            stages[stage],
+            NAMES[stage],
+            NAMES[stage - 1]
+        );
+        Some(node.finding("sweep-ran-ahead", None, &deed).on([behind]))
+    }
+}
