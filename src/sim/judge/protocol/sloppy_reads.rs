@@ -45,6 +45,8 @@ impl SloppyReads {
         let asked = node.world.observations().iter().filter_map(fetch).filter(|it| it.0 == op).map(|it| it.1);
         // Beyond the limit, a node is asked only as a stand-in. The coordinator may have used up one place itself.
         let asked = asked.take(hosts[node.host].config().limits.keepers_asked - 1);
+        // A request for a node that has been replaced reaches its successor.
+        let asked = asked.filter(|&host| hosts[host].replaced.is_none());
         let keepers = asked.filter(|&host| !replicas.contains(&hosts[host].id())).flat_map(|host| {
             let targets =
                 replicas.iter().filter(move |&&target| node.node.expects_hints(hosts[host].id(), target));

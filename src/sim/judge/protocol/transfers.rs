@@ -54,6 +54,10 @@ impl Transfers {
     pub fn claimed(&mut self, whole: LayoutId, node: &Subject) -> Option<Finding> {
         self.changes.get(&node.host).filter(|it| it.id() == whole && !node.world.scenario().may_force())?;
         let placement = &self.changes.remove(&node.host)?;
+        // A peer may have ended overlapping changes one by one, which can leave this node nothing to fetch.
+        if placement.history().layouts().len() > 2 && node.node.placement() != Some(placement) {
+            return None;
+        }
         let (me, oldest) = (node.node.id(), placement.history().versions().1);
         let is_missing = |&source: &NodeId| {
             source != me
