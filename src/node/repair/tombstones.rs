@@ -470,7 +470,10 @@ fn sweep_key(
     } else if is_deleted {
         return Ok(0);
     }
-    replica.store.unindex_for_sweep(key, ctx.disk)?;
+    // A table repair indexes its keys before it installs them, so the entry may be for a tombstone that is yet to come.
+    if !replica.store.engine.is_damaged() {
+        replica.store.unindex_for_sweep(key, ctx.disk)?;
+    }
     Ok(rewritten)
 }
 
