@@ -2,6 +2,7 @@
 //! verdict.
 //!
 //! Almost every change to the core affects a run's hashes and counts, so such differences are reported but tolerated.
+//! A replay does fail if a check fails that passed in the recorded run.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -413,7 +413,7 @@ impl Numbering {
     }
 
     /// Records that this node no longer keeps a hint for the key. The node's next write to that key gets a new actor,
-    /// which is always safe, unless it replaces the write that was [handed off](Numbering::handed_off).
+    /// unless it replaces the write that was [handed off](Numbering::handed_off). A new actor is always safe.
     pub fn hint_gone(&mut self, key: &Bytes) {
         self.as_stand_in.remove(key);
     }
