@@ -16,6 +16,7 @@ use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
 use crate::member::keepers::MANY;
 use crate::node::context::Context;
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::message::{Held, Message, NO_REPLY};
@@ -366,6 +367,10 @@ impl Hints {
             in_flight += bytes;
             self.handoffs.insert(op, Handoff { deadline, target, to, key, version, bytes });
         }
+    }
+
+    pub fn errand(&self, op: OpId) -> Option<Errand> {
+        self.handoffs.get(&op).map(|handoff| Errand::Handoff { target: handoff.target })
     }
 
     /// Returns whether `op` is an in-flight hand-off.

@@ -1,13 +1,16 @@
 //! [`Look`]: read-only access to a node's state, for reports, checkers and operators.
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::time::{Duration, Instant};
+use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
+use crate::node::coordinate::Coordinator;
 use crate::node::duplicate::DuplicateCheck;
+use crate::node::errand::Errand;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
@@ -45,6 +48,24 @@ impl<'a> Look<'a> {
     /// Returns the replicas of a key in ring order, or an empty list while the cluster is forming.
     pub fn replicas(self, key: &[u8]) -> &'a [NodeId] {
         self.replicas_of(slot_of(key))
+    }
+
+    /// Returns the purpose of `op`, if it is an open operation on an ordinary key or a forwarded request.
+    pub fn errand(self, op: OpId) -> Option<Errand> {
+        let Coordinator { reads, writes, forwards, .. } = &self.at.coordinator;
+        reads
+            .errand(op)
+            .or_else(|| writes.errand(op))
+            .or_else(|| forwards.errand(op))
+            .or_else(|| self.at.hints.errand(op))
+    }
+
+    pub fn next_op(self) -> OpId {
+        self.shared.ops.peek()
+    }
+
+    pub fn sweep(self) -> SweepProgress {
+        self.at.repair.sweep.progress()
     }
 
     /// Returns the timer that expires next.
@@ -141,6 +162,11 @@ impl<'a> Look<'a> {
     /// Returns the series to which this node assigns its writes.
     pub fn series(self) -> u32 {
         self.shared.identity.series
+    }
+
+    /// Returns whether the node rejects writes because its disk has filled up.
+    pub fn is_full(self) -> bool {
+        self.at.replica.store.engine.is_full()
     }
 
     /// Returns the number of damaged tables.

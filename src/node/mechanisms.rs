@@ -300,7 +300,7 @@ impl Mechanisms {
 
     /// Asks the driver to run the syncs and jobs that are due.
     pub fn request_work(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
-        self.replica.carry_notes(ctx.disk);
+        self.replica.record_fence(ctx.disk);
         self.repair.rebuild.advance(&mut self.replica, ctx);
         self.replica.request_syncs(ctx)?;
         self.repair.table.advance(&mut self.repair.rebuild, &mut self.replica, ctx);

@@ -27,6 +27,7 @@ pub mod context;
 pub mod coordinate;
 pub mod dissolve;
 pub mod duplicate;
+pub mod errand;
 pub mod expiry;
 pub mod fact;
 pub mod forwarding;

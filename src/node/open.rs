@@ -100,6 +100,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     Recount::save(&mut at.replica, ctx);
     at.replica.completeness.restore_floor(&mut at.replica.store, ctx);
+    at.replica.store.engine.log_kept_keys(env.disk);
     Ok((shared, cluster, at))
 }
 

@@ -8,6 +8,7 @@
 //! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
 //! - The [`protocol`] check compares what each node tells its peers with what is on its disk.
+//! - A [`rehearsal`] puts a copy of one node through crashes and disk faults.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
@@ -43,6 +44,7 @@ pub mod membership;
 pub mod probe;
 pub mod promise;
 pub mod protocol;
+pub mod rehearsal;
 pub mod remains;
 pub mod spending;
 pub mod stable;
@@ -71,7 +73,7 @@ use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
 use crate::sim::judge::changes::Changes;
-use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::check::finding::{Check, Finding};
 use crate::sim::judge::cost::ChangeCost;
 use crate::sim::judge::decisions::Decisions;
 use crate::sim::judge::footprint::Footprint;
@@ -83,6 +85,7 @@ use crate::sim::judge::majority::Majority;
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
 use crate::sim::judge::protocol::Protocol;
+use crate::sim::judge::rehearsal::Rehearsals;
 use crate::sim::judge::spending::Spending;
 use crate::sim::judge::stable::StableStorage;
 use crate::sim::judge::vote_ledger::VoteLedger;
@@ -108,6 +111,7 @@ pub struct Judge {
     stable: StableStorage,
     hint_ledger: HintLedger,
     protocol: Protocol,
+    rehearsals: Rehearsals,
     vote_ledger: VoteLedger,
     chains: Chains,
     decisions: Decisions,
@@ -137,6 +141,7 @@ impl Judge {
             stable: StableStorage::new(hosts),
             hint_ledger: HintLedger::new(hosts),
             protocol: Protocol::new(hosts),
+            rehearsals: Rehearsals::new(scenario.rehearse, seed),
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
             decisions: Decisions::default(),
@@ -261,7 +266,7 @@ impl Judge {
                 Observation::Acknowledged { operation, dot, durable, hints } => {
                     self.acknowledged(world, *operation, *dot, (*durable, *hints));
                 }
-                &Observation::Sent { from, to, ref message, bytes } => {
+                &Observation::Sent { from, to, ref message, bytes, .. } => {
                     self.sent(world, (from, to), message, bytes);
                 }
                 &Observation::ForwardArrived { op, from, to } => self.forwards.arrived((op, from, to), now),
@@ -272,11 +277,16 @@ impl Judge {
                     self.ghost.note_preparation(host);
                 }
                 Observation::Lost { .. }
+                | Observation::Unroutable
                 | Observation::Reached { .. }
                 | Observation::ProposalArrived { .. }
                 | Observation::OrderDue { .. }
                 | Observation::ReadBegan { .. }
-                | Observation::Relays { .. } => {}
+                | Observation::Relays { .. }
+                | Observation::Requested { .. }
+                | Observation::Received { .. }
+                | Observation::Heard { .. }
+                | Observation::Replied { .. } => {}
                 Observation::Replaced { host } => self.replaced(world, *host),
                 Observation::RewriteStarted { host } => self.rewriting(world, *host),
                 Observation::OldCopyNoticed { host } => self.noticed(*host, now),
@@ -291,6 +301,9 @@ impl Judge {
                 }
             }
             self.protocol.observe(observation, world, &self.ghost, &self.stable);
+        }
+        if !self.stable.is_stopped() {
+            self.rehearsals.observe(world);
         }
     }
 
@@ -637,6 +650,11 @@ impl Judge {
 
     pub fn protocol(&self) -> &Protocol {
         &self.protocol
+    }
+
+    /// Returns the results of the audit, the protocol check and any rehearsals.
+    pub fn node_checks(&self) -> impl Iterator<Item = Check> {
+        [self.audit.check(), self.protocol.check()].into_iter().chain(self.rehearsals.check())
     }
 
     pub fn spending(&self) -> &Spending {

@@ -35,6 +35,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::id::Address;
+use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::member::gossip::Join;
 use crate::node::config::Config;
@@ -108,6 +109,10 @@ pub struct Scenario {
     pub heal: HealPlan,
     /// The interval between requests for a page of keys, if there are any.
     pub list_every: Option<Duration>,
+    /// The probability that a fact's first occurrence leads to a rehearsal.
+    pub rehearse: Ppm,
+    /// Whether the world shows the judge each request, response and outcome.
+    pub transcripts: bool,
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,

@@ -147,6 +147,10 @@ pub struct Engine {
     levels: Levels,
     cache: Cache,
     wal: Wal,
+    /// The keys whose values are copied into each new log.
+    kept: &'static [&'static [u8]],
+    /// The position after which the active log contains more than those copies.
+    carried: Position,
     journal: Option<Journal>,
     log_sync: Option<SyncRequest>,
     manifest: Manifest,
@@ -199,22 +203,16 @@ impl Engine {
         Engine::open_keeping(config, &[], disk)
     }
 
-    /// Like [`Engine::open`], but if the log has a value for one of the `kept` keys, that value also stays in the
-    /// memtable. A read error in the table that recovery writes then cannot hide it.
+    /// Like [`Engine::open`], but the values of the `kept` keys never depend on a table. Each new log gets a durable
+    /// copy of them before the previous log is removed, so neither damage to a table nor a read error can hide them.
     pub fn open_keeping(
         config: Config,
-        kept: &[&[u8]],
+        kept: &'static [&'static [u8]],
         disk: &mut dyn Disk,
     ) -> Result<(Engine, Recovery), OpenError> {
         assert!(config.level0_tables > 0 && config.table_bytes > 0, "the configuration must be valid");
-        let Opened { levels, wal, replayed, manifest, next_file, damaged, recovery } =
-            recovery::open(&config, disk)?;
-        let mut active = Memtable::new(config.memtable_bytes);
-        for key in kept {
-            if let Some(value @ Some(_)) = replayed.get(key, filter::hash(key)) {
-                active.insert(key, value);
-            }
-        }
+        let Opened { levels, wal, flushed, active, manifest, next_file, damaged, recovery } =
+            recovery::open(&config, kept, disk)?;
         let reserve = Reserve::open(config.reserve_bytes, disk)?;
         // Each run starts scrubbing at another table, because a node may restart before a rotation is complete.
         let skipped = mix(next_file, 0).checked_rem(levels.tables().count() as u64);
@@ -228,7 +226,9 @@ impl Engine {
             levels,
             cache: Cache::new(config.cache_bytes),
             log_floor: wal.active().number,
-            flushed: wal.appended(),
+            flushed,
+            kept,
+            carried: wal.appended(),
             wal,
             journal: None,
             log_sync: None,
@@ -465,13 +465,13 @@ impl Engine {
         let stall = self.config.level0_tables.saturating_mul(LEVEL0_STALL);
         let behind = self.levels.level(0).len() >= stall as usize;
         (behind && (self.compaction.is_some() || self.pick().is_some()))
-            || (self.wal.len() >= self.config.memtable_bytes.saturating_mul(2) && !self.active.is_empty())
+            || (self.wal.len() >= self.config.memtable_bytes.saturating_mul(2) && self.has_new_writes())
     }
 
     /// Freezes the memtable if its log has reached `bytes` and the previous memtable has been flushed. If the disk is
     /// full, the memtable stays active.
     fn freeze(&mut self, bytes: u64, disk: &mut dyn Disk) -> Result<(), Poisoned> {
-        let is_full = self.wal.len() >= bytes && !self.active.is_empty();
+        let is_full = self.wal.len() >= bytes && (self.has_new_writes() || self.is_log_old());
         if !is_full || self.frozen.is_some() || !self.reserve.takes_writes() {
             return Ok(());
         }
@@ -493,7 +493,26 @@ impl Engine {
         }
         let memtable = core::mem::replace(&mut self.active, Arc::new(next));
         self.frozen = Some(Frozen { memtable, log, log_len, last, work: Work::Waiting, numbers: 0..0 });
+        self.log_kept_keys(disk);
+        self.write_page();
+        self.carried = self.appended();
         Ok(())
+    }
+
+    /// Copies the kept keys that the active log lacks. After opening a store that an earlier build has written, call
+    /// this once the journal has been resumed.
+    pub fn log_kept_keys(&mut self, disk: &mut dyn Disk) {
+        for key in self.kept {
+            if self.active.get(key, filter::hash(key)).is_none()
+                && let Ok(Some(value)) = self.get(key, disk)
+            {
+                self.add_to_frame(key, Some(&value));
+            }
+        }
+    }
+
+    fn has_new_writes(&self) -> bool {
+        self.appended() > self.carried
     }
 
     /// Returns whether a flush or a compaction is running, or a flush has yet to try the space of the reserve. While

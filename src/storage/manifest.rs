@@ -238,6 +238,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                     codec::decode(&payload).map_err(|_| corrupt(offset, "an edit is malformed"))?;
                 if edit.flushed >= NUMBER_MAX
                     || edit.next_file >= NUMBER_MAX
+                    || edit.added.iter().any(|(_, table)| table.newest >= NUMBER_MAX)
                     || edit.log_floor >= edit.next_file
                 {
                     return Err(corrupt(offset, "an edit contains out-of-range numbers"));

@@ -33,8 +33,10 @@ use crate::storage::limits::NUMBER_MAX;
 use crate::storage::manifest::{self, CURRENT, Contents, Manifest};
 use crate::storage::memtable::Memtable;
 use crate::storage::record;
+use crate::storage::record::Record;
 use crate::storage::reserve;
 use crate::storage::table::TableMeta;
+use crate::storage::table::filter;
 use crate::storage::wal::{self, LogStart, Position, Wal};
 
 /// The result of recovery.
@@ -64,8 +66,10 @@ pub struct Recovery {
 pub struct Opened {
     pub levels: Levels,
     pub wal: Wal,
-    /// The writes that recovery has replayed and flushed.
-    pub replayed: Arc<Memtable>,
+    /// The position after which the new log begins.
+    pub flushed: Position,
+    /// The values of the kept keys, which are all that the new log contains.
+    pub active: Memtable,
     pub manifest: Manifest,
     pub next_file: u64,
     /// Damaged blocks in live tables.
@@ -74,12 +78,12 @@ pub struct Opened {
 }
 
 /// Recovers the store. If the disk is full, deletes the reserve and the output of unfinished jobs, and retries.
-pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
-    match attempt_or_undo(config, disk) {
+pub fn open(config: &Config, kept: &[&[u8]], disk: &mut dyn Disk) -> Result<Opened, OpenError> {
+    match attempt_or_undo(config, kept, disk) {
         Err(OpenError::Disk(DiskError::Full)) => {
             let used_reserve = reserve::release(disk);
             remove_unfinished_tables(disk)?;
-            let opened = attempt_or_undo(config, disk)?;
+            let opened = attempt_or_undo(config, kept, disk)?;
             Ok(Opened { recovery: Recovery { used_reserve, ..opened.recovery }, ..opened })
         }
         result => result,
@@ -87,9 +91,9 @@ pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
 }
 
 /// Attempts a recovery. If the disk is full, removes the new files, unless `current` already refers to them.
-fn attempt_or_undo(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
+fn attempt_or_undo(config: &Config, kept: &[&[u8]], disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let before = disk.list()?;
-    let result = attempt(config, disk);
+    let result = attempt(config, kept, disk);
     if matches!(result, Err(OpenError::Disk(DiskError::Full))) {
         let current = manifest::read_current(disk)?.map(|it| FileName::new(FileKind::Manifest, it.manifest));
         if current.is_none_or(|manifest| before.contains(&manifest)) {
@@ -117,7 +121,7 @@ fn remove_unfinished_tables(disk: &mut dyn Disk) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
+fn attempt(config: &Config, kept: &[&[u8]], disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let files = disk.list()?;
     let mut numbers = Numbers::above(&files)?;
     let Survey { contents, replay, live, has_all_tables } = read(&files, disk)?;
@@ -129,20 +133,28 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     }
     let mut levels = contents.levels;
     numbers.next = numbers.next.max(contents.rest.next_file);
-    let recovered = replay.position;
+    // The copies of the kept keys share their positions with writes in a table, so losing them sets nothing back.
+    let recovered = replay.position.max(Position(levels.newest()));
     let replayed = Arc::new(replay.memtable);
-    if !replayed.is_empty() {
+    let copies = kept.iter().filter_map(|&key| Some((key, Some(replayed.get(key, filter::hash(key))??))));
+    let copies: Vec<Record> = copies.collect();
+    let has_only_copies = replay.found.replayed == copies.len() as u64 && recovered.0 == levels.newest();
+    if !replayed.is_empty() && !has_only_copies {
         let table = flush(config, replayed.clone(), recovered, numbers.take(), disk)?;
         let added = table.into_iter().map(|table| (0, table)).collect();
         let edit = ManifestEdit { added, ..ManifestEdit::default() };
         levels = levels.apply(&edit).expect("a new table can always be added to level 0");
     }
     let (log, manifest, temp) = (numbers.take(), numbers.take(), numbers.take());
-    let wal = Wal::create(log, manifest, recovered, disk)?;
+    // The copies reuse the last positions. New ones would leave a gap in the journal and disguise an old disk.
+    let flushed = Position(recovered.0 - copies.len() as u64);
+    let wal = Wal::create(log, manifest, flushed, &copies, disk)?;
+    let mut active = Memtable::new(config.memtable_bytes);
+    copies.into_iter().for_each(|(key, value)| active.insert(key, value));
     let damaged = contents.rest.damaged;
     let rest = ManifestEdit {
         log_floor: log,
-        flushed: recovered.0,
+        flushed: flushed.0,
         next_file: numbers.next,
         damaged,
         ..ManifestEdit::default()
@@ -161,7 +173,7 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     remove_unused(&files, &levels, disk)?;
     let recovery = Recovery { removed_orphans, orphan_tables, ..replay.found };
     let damaged = rest.damaged.into_iter().collect();
-    Ok(Opened { levels, wal, replayed, manifest, next_file: numbers.next, damaged, recovery })
+    Ok(Opened { levels, wal, flushed, active, manifest, next_file: numbers.next, damaged, recovery })
 }
 
 /// The contents of the data directory before recovery changes anything.

@@ -129,11 +129,12 @@ pub struct Wal {
 impl Wal {
     /// Starts the first log of a store that is being opened. All writes up to `recovered` are durable in other files.
     /// The caller must sync the directory to persist the entries for the log and any other new files. The start frame
-    /// becomes durable together with the first write.
+    /// becomes durable together with the first write. The `copies` are durable at once.
     pub fn create(
         number: u64,
         manifest: u64,
         recovered: Position,
+        copies: &[Record],
         disk: &mut dyn Disk,
     ) -> Result<Wal, DiskError> {
         let mut wal = Wal {
@@ -149,6 +150,14 @@ impl Wal {
             durable: recovered,
         };
         wal.active = wal.start(number, disk)?;
+        if !copies.is_empty() {
+            for &copy in copies {
+                wal.append(copy, usize::MAX);
+            }
+            wal.write_group(disk)?;
+            disk.sync(SyncTarget::File(wal.active()))?;
+            (wal.syncing, wal.durable) = (wal.appended, wal.appended);
+        }
         Ok(wal)
     }
 

@@ -13,6 +13,7 @@ mod forgery;
 mod full;
 mod history;
 mod inspect;
+mod kept;
 mod large;
 mod model;
 mod pitfalls;

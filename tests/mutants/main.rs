@@ -12,11 +12,16 @@ fn root() -> &'static Path {
 
 fn patches() -> Vec<(PathBuf, String)> {
     let entries = |folder| fs::read_dir(root().join(folder)).expect("the patch directory");
-    let files =
-        ["tests/mutants", "tests/mutants/compound", "tests/mutants/exam", "tests/mutants/second-exam"]
-            .into_iter()
-            .flat_map(entries)
-            .map(|entry| entry.expect("a readable directory").path());
+    let files = [
+        "tests/mutants",
+        "tests/mutants/compound",
+        "tests/mutants/exam",
+        "tests/mutants/second-exam",
+        "tests/mutants/third-exam",
+    ]
+    .into_iter()
+    .flat_map(entries)
+    .map(|entry| entry.expect("a readable directory").path());
     let mut patches: Vec<PathBuf> =
         files.filter(|file| file.extension().is_some_and(|ext| ext == "patch")).collect();
     patches.sort();

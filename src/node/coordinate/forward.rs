@@ -24,6 +24,7 @@ use crate::node::consistency::{Consistency, Options};
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, write_demands};
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::message::Message;
@@ -258,6 +259,10 @@ impl Forwards {
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter();
         open.map(|(op, forward)| (op, forward.asker, forward.unknown()))
+    }
+
+    pub fn errand(&self, op: OpId) -> Option<Errand> {
+        self.open.get(&op).map(|forward| Errand::Forward(forward.asker))
     }
 
     pub fn len(&self) -> usize {

@@ -73,8 +73,6 @@ pub struct Replica {
     was_full: bool,
     /// Whether the disk was short of space after the last step.
     was_short: bool,
-    /// Whether the newest log contains the notes that no other replica can restore.
-    are_notes_logged: bool,
     /// When this node first requested a sync after the last one completed.
     syncs_since: Option<Instant>,
 }
@@ -94,7 +92,6 @@ impl Replica {
             waiting_page,
             was_full: false,
             was_short: false,
-            are_notes_logged: false,
             syncs_since: None,
         }
     }
@@ -375,26 +372,16 @@ impl Replica {
         self.syncs_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Copies the irreplaceable notes (those that no other replica can restore) into each new log. If the notes were
-    /// stored only in a table, damage could destroy them permanently. A damaged log, by contrast, makes the node
-    /// refetch all its data.
-    pub fn carry_notes(&mut self, disk: &mut dyn Disk) {
+    /// Records the fence if an earlier attempt has failed.
+    pub fn record_fence(&mut self, disk: &mut dyn Disk) {
         if self.store.fence.is_unrecorded && !self.store.engine.is_full() {
             fence::load(&mut self.store, disk).ok();
-        }
-        let engine = &mut self.store.engine;
-        if !self.are_notes_logged && !engine.is_full() {
-            self.are_notes_logged = keyspace::IRREPLACEABLE.iter().all(|key| match engine.get(key, disk) {
-                Ok(Some(note)) => engine.put(key, Some(&note), disk).is_ok(),
-                Ok(None) | Err(_) => true,
-            });
         }
     }
 
     /// Asks the driver to run any jobs that are due.
     pub fn request_jobs(&mut self, ctx: &mut Context) {
         while let Some(job) = self.store.engine.poll_job() {
-            self.are_notes_logged &= !self.store.engine.is_flush(job.0);
             ctx.out.jobs.push(job);
         }
         let engine = &self.store.engine;
@@ -451,10 +438,7 @@ impl Replica {
 
     /// Makes all appended data durable and closes the engine.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        if self.store.engine.shorten_log(disk).map_err(|poisoned| poisoned.why)? {
-            self.are_notes_logged = false;
-            self.carry_notes(disk);
-        }
+        self.store.engine.shorten_log(disk).map_err(|poisoned| poisoned.why)?;
         if self.store.floor.series() > 0 && !self.store.engine.is_full() {
             // The table holding the previous floor record may be damaged, and no other replica can restore a floor.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);

@@ -216,7 +216,7 @@ impl Store {
     /// Opens a disk solely to read its data. The Merkle forest is not built, so only [`Store::load`],
     /// [`Store::appended`] and the functions that load hints work.
     pub fn look(config: storage::Config, disk: &mut dyn Disk) -> Result<Store, storage::OpenError> {
-        let (engine, _) = Engine::open(config, disk)?;
+        let (engine, _) = Engine::open_keeping(config, &keyspace::IRREPLACEABLE, disk)?;
         Ok(Store::over(engine, disk))
     }
 

@@ -42,7 +42,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
         let quorums = Quorums::of_clients(scenario);
         let mut checks = check::of_history(cluster, world.history(), Some(quorums), judge.ghost());
         checks.push(check::nodes(scenario, judge.violations()));
-        checks.extend([judge.audit().check(), judge.protocol().check()]);
+        checks.extend(judge.node_checks());
         checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
         let broken = failed(&checks);
         let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
@@ -50,7 +50,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     }
     let probe = probe(world);
     let mut checks = check::safety(scenario, world.history(), &probe, judge.violations(), judge.ghost());
-    checks.extend([judge.audit().check(), judge.protocol().check()]);
+    checks.extend(judge.node_checks());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
     checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
     checks.push(check::handoff::check(world, judge.ghost()));

@@ -3,12 +3,14 @@
 
 use std::vec::Vec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
 use crate::causal::siblings::Siblings;
+use crate::member::gossip::SweepProgress;
 use crate::node::Node;
 use crate::node::cluster::plan::Orders;
+use crate::node::errand::Errand;
 use crate::node::outlook::Outlook;
 use crate::node::replica::hint_store;
 use crate::node::request::Rejection;
@@ -87,6 +89,32 @@ pub trait Inspect {
     /// Returns whether this node believes that its latest data for a key is durable.
     fn is_durable(&self, key: &[u8]) -> bool {
         self.node().look().is_durable(key)
+    }
+
+    fn next_op(&self) -> OpId {
+        self.node().look().next_op()
+    }
+
+    fn sweep(&self) -> SweepProgress {
+        self.node().look().sweep()
+    }
+
+    /// Returns whether this node has moved, and is making sure that no other process has its identity.
+    fn seeks_duplicates(&self) -> bool {
+        self.node().look().duplicates().is_asking()
+    }
+
+    fn is_full(&self) -> bool {
+        self.node().look().is_full()
+    }
+
+    fn errand(&self, op: OpId) -> Option<Errand> {
+        self.node().look().errand(op)
+    }
+
+    /// Returns whether this node considers `other` neither suspect nor down.
+    fn is_usable(&self, other: NodeId) -> bool {
+        self.node().look().is_usable(other)
     }
 
     /// Returns whether this node has ever heard of `other`.

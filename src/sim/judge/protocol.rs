@@ -15,20 +15,33 @@
 //! - [`layouts`]: a node stands by its vote, and lists no keys for a node with an old layout.
 //! - [`sloppy_reads`]: a read waits for the nodes that keep hints.
 //!
+//! If the scenario asks for [transcripts](transcript), the check also sees what each node receives:
+//!
+//! - [`own_writes`]: a restarted node consults the other replicas before it continues with an actor.
+//! - [`requests`]: the outcome of a request follows from the responses that its coordinator has received.
+//!
 //! A node is exempt while its disk is damaged. All nodes are exempt once a second cluster has been founded, because
 //! dots and series then lose their meaning.
 
 pub mod claims;
+pub mod counters;
 pub mod floors;
+pub mod handoffs;
 pub mod layouts;
 pub mod losses;
+pub mod own_writes;
+pub mod reads;
 pub mod replies;
+pub mod requests;
 pub mod sloppy_reads;
 pub mod stages;
 pub mod subject;
+pub mod transcript;
 pub mod transfers;
+pub mod writes;
 
 use std::format;
+use std::vec::Vec;
 
 use self::claims::Claims;
 use self::floors::Floors;
@@ -43,6 +56,8 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::protocol::layouts::LayoutRules;
+use crate::sim::judge::protocol::own_writes::OwnWrites;
+use crate::sim::judge::protocol::requests::Requests;
 use crate::sim::judge::protocol::sloppy_reads::SloppyReads;
 use crate::sim::judge::protocol::stages::Stages;
 use crate::sim::judge::protocol::transfers::Transfers;
@@ -64,6 +79,8 @@ pub struct Protocol {
     transfers: Transfers,
     layouts: LayoutRules,
     reads: SloppyReads,
+    own_writes: Vec<OwnWrites>,
+    requests: Requests,
     frames: u64,
     broken: u8,
     findings: Findings,
@@ -81,6 +98,8 @@ impl Protocol {
             transfers,
             layouts,
             reads,
+            own_writes: std::vec![OwnWrites::default(); hosts],
+            requests: Requests::new(hosts),
             frames: 0,
             broken: 0,
             findings,
@@ -108,6 +127,10 @@ impl Protocol {
                 }
                 self.sent(from, to, message, subject(from))
             }
+            Observation::Stepped { host, .. } if world.scenario().transcripts => {
+                self.stepped(host, world.observations(), subject(host))
+            }
+            Observation::Stopped { host } => return self.own_writes[host].stopped(host, world),
             Observation::ReadBegan { host, operation } => {
                 subject(host).inspect(|subject| self.reads.began(operation, subject));
                 None
@@ -118,17 +141,7 @@ impl Protocol {
                 self.transfers.reborn(host, placement(host), world.now());
                 None
             }
-            Observation::Started { host } => {
-                self.replies.started(host);
-                self.transfers.started(host);
-                self.stages.started(host);
-                self.transfers.adopted(host, placement(host));
-                self.stages.adopted(host, placement(host), world.now());
-                self.floors.note(floor(host));
-                subject(host).inspect(|subject| self.losses.started(subject));
-                self.claims.begin_series(host, subject(host));
-                None
-            }
+            Observation::Started { host } => return self.started(host, world, subject(host)),
             Observation::Reached { host, fact: Fact::SeriesBegun, .. } => {
                 self.claims.begin_series(host, subject(host));
                 None
@@ -142,17 +155,52 @@ impl Protocol {
                 self.replies.note_proposal(host, key, ballot);
                 None
             }
+            Observation::RewriteStarted { host } => subject(host).and_then(|it| losses::rewrites(&it)),
             Observation::Believes { host } => {
                 subject(host).and_then(|subject| self.claims.believes(&subject))
             }
             Observation::Adopted { host } => {
                 self.transfers.adopted(host, placement(host));
                 self.stages.adopted(host, placement(host), world.now());
-                subject(host).and_then(|it| replies::adopted(&it).or_else(|| self.layouts.adopted(&it)))
+                subject(host).and_then(|it| {
+                    replies::adopted(&it)
+                        .or_else(|| self.layouts.adopted(&it))
+                        .or_else(|| self.stages.moved(&it))
+                })
             }
             _ => None,
         };
         self.report(finding);
+    }
+
+    fn started(&mut self, host: usize, world: &World, subject: Option<Subject>) {
+        let node = world.hosts()[host].node.as_ref();
+        let placement = node.and_then(Core::placement);
+        self.replies.started(host);
+        self.requests.forget(host);
+        self.transfers.started(host);
+        self.stages.started(host);
+        self.transfers.adopted(host, placement);
+        self.stages.adopted(host, placement, world.now());
+        self.floors.note(node.map_or(0, Core::floor));
+        self.own_writes[host].started(subject.as_ref().filter(|_| world.scenario().transcripts));
+        subject.iter().for_each(|subject| self.losses.started(subject));
+        self.claims.begin_series(host, subject);
+    }
+
+    /// Checks the rules that relate the input of a `step` to its effects.
+    fn stepped(&mut self, host: usize, step: &[Observation], node: Option<Subject>) -> Option<Finding> {
+        let Some(node) = node else {
+            self.requests.forget(host);
+            self.own_writes[host] = OwnWrites::default();
+            return None;
+        };
+        // A node ignores the members that a forced layout has removed, but does not report that it does.
+        let finding = self
+            .requests
+            .step(step, self.floors.highest(), &node)
+            .filter(|_| !node.world.scenario().may_force());
+        self.own_writes[host].step(step, &node).or(finding)
     }
 
     fn sent(
@@ -183,6 +231,7 @@ impl Protocol {
             .gossiped(to, gossip, testimony, sender.as_ref())
             .or(ahead)
             .or_else(|| self.transfers.claimed(gossip.sender.standing.whole, sender.as_ref()?))
+            .or_else(|| self.claims.relayed(gossip, sender.as_ref()?))
             .or_else(|| self.claims.check(gossip, &sender?))
     }
 

@@ -4,6 +4,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::time::Instant;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
@@ -11,6 +12,7 @@ use crate::node::cluster::notes::{self, Notes};
 use crate::node::cluster::testimony::Mark;
 use crate::node::cluster::witness;
 use crate::node::identity;
+use crate::node::repair::leavers::Leavers;
 use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace, promises};
 use crate::quorum::register::Promise;
@@ -89,6 +91,11 @@ impl Remains {
     /// Returns the floor stored on disk.
     pub fn floor(&self) -> u32 {
         self.store.floor_series()
+    }
+
+    /// Returns the former members whose hints the node would await after a restart.
+    pub fn leavers(&mut self) -> Vec<NodeId> {
+        Leavers::open(&mut self.store, Instant::ZERO, &mut self.disk).with_hints().collect()
     }
 
     /// Returns the newest layout stored on disk, if any.

@@ -64,6 +64,12 @@ pub struct StableHint {
     state: (Clock, Position),
 }
 
+impl StableHint {
+    pub fn clock(&self) -> &Clock {
+        &self.state.0
+    }
+}
+
 /// A write that may have set a key's clock back: either the new clock does not cover the previous one, or the key had
 /// been removed.
 #[derive(Clone, Debug)]

@@ -108,6 +108,8 @@ pub(super) struct Run {
     pub settle: Option<As<Duration>>,
     pub heal_every: Option<As<Duration>>,
     pub list_every: Option<As<Duration>>,
+    pub rehearse: Option<As<Ppm>>,
+    pub transcripts: Option<bool>,
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,

@@ -61,6 +61,8 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         events_max: file.run.events_max.unwrap_or(1_000_000_000),
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },
         list_every: file.run.list_every.map(|every| every.0).filter(|&every| every > Duration::ZERO),
+        rehearse: file.run.rehearse.map_or(Ppm::NEVER, |share| share.0),
+        transcripts: file.run.transcripts.unwrap_or(false),
         network: network(&file.network)?,
         addressing: file.cluster.addresses,
         random_ids: file.cluster.random_ids,

@@ -59,6 +59,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let (has_clients, has_faults) = (given.contains_key("clients"), given.contains_key("fault"));
     let mut draft = Draft::new(seed, given);
     let kind = if kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
+    draft.check_thoroughly();
     // A node that has moved stays out for a few seconds, which sieges and drills do not allow for.
     cluster::draw_identities(&mut draft, kind != Some(SIEGE.into()) && kind != Some(DRILL.into()));
     if kind == Some(SIEGE.into()) {

@@ -14,7 +14,7 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::node::config::Config;
 use crate::node::input::{Env, Input};
 use crate::node::open::OpenError;
-use crate::node::outbox::Outbox;
+use crate::node::outbox::{Halt, Outbox};
 use crate::node::wire::Sender;
 use crate::ring::placement::Placement;
 use crate::sim::world::clock::{Clock, ClockPlan};
@@ -274,6 +274,16 @@ impl Host {
         self.jobs.len()
     }
 
+    /// Returns the next action of each sync and job in progress.
+    pub fn pending(&self) -> Vec<Then> {
+        let waits = |id| self.syncs.values().any(|sync| matches!(sync.by, By::Job(job) if job == id));
+        let syncs =
+            self.syncs.keys().map(|&sync| Then::Sync { sync, after: Duration::ZERO, takes: Duration::ZERO });
+        syncs
+            .chain(self.jobs.keys().filter(|&&id| !waits(id)).map(|&id| Then::Slice(id, Duration::ZERO)))
+            .collect()
+    }
+
     /// Returns whether a new input would have to wait.
     pub fn is_busy(&mut self, now: Instant) -> bool {
         self.impairments.pauses() || self.busy_until > now || !self.inbox.is_empty()
@@ -290,6 +300,13 @@ impl Host {
     pub fn is_hurt(&mut self) -> bool {
         self.hurt |= !self.disk.met().is_empty();
         self.hurt
+    }
+
+    /// Returns whether a disk fault explains a halt. A full disk does not while the node still has its reserve.
+    pub fn explains(&mut self, halt: Halt) -> bool {
+        let has_room =
+            halt == Halt::Storage(DiskError::Full) && self.disk.len(crate::storage::RESERVE).is_ok();
+        self.is_hurt() && matches!(halt, Halt::Storage(_)) && !has_room
     }
 
     /// Returns whether the host's node has reached the disk operation that triggers its pending crash.

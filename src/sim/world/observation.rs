@@ -1,14 +1,18 @@
 //! [`Observation`]: an event detail that cannot be recovered from the world's state afterwards.
 
+use std::boxed::Box;
 use std::string::String;
 use std::sync::Arc;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::OpId;
+use crate::base::id::{NodeId, OpId};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
+use crate::node::coordinate::answer::Asker;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::request::{Outcome, Request};
+use crate::node::wire::Sender;
 
 /// A detail of an event. Hosts are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,12 +50,24 @@ pub enum Observation {
         /// The number of replicas that contributed to the result, according to the coordinator.
         replicas: u8,
     },
-    /// A node sent a frame of `bytes` bytes, which may never arrive.
-    Sent { from: usize, to: usize, message: Message, bytes: usize },
+    /// A node sent a frame of `bytes` bytes, which may never arrive. The node that the sender `meant` need not be the
+    /// one on host `to`.
+    Sent { from: usize, to: usize, meant: Option<NodeId>, message: Message, bytes: usize },
+    /// The node in this step is about to process a request from a client, or one that a peer has forwarded.
+    /// This observation and the next three occur only if the scenario asks for transcripts.
+    Requested { asker: Asker, request: Arc<Request> },
+    /// The node in this step is about to process a peer's response.
+    Received { from: Sender, message: Message },
+    /// The node in this step is about to process gossip.
+    Heard { from: NodeId },
+    /// The node in this step replied to a client, which may have given up.
+    Replied { asker: Asker, outcome: Box<Outcome> },
     /// A node is about to process the outcome of the write `op`, which another node coordinated.
     Relays { host: usize, op: OpId },
     /// A proposed state for the register `key` reached a node.
     ProposalArrived { host: usize, key: Bytes, ballot: RegisterBallot },
+    /// The node in this step sent a frame to an address that no host has.
+    Unroutable,
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was replaced with an empty one because corruption prevented its node from starting.

@@ -28,6 +28,10 @@ const LOG_AGE_MAX: u32 = 16;
 const MANIFEST_AGE_MAX: u32 = 64;
 
 impl Engine {
+    pub(super) fn is_log_old(&self) -> bool {
+        self.log_age >= LOG_AGE_MAX
+    }
+
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
     /// manifest sync are in flight at a time. If a log sync can start, this function first freezes a full memtable and
     /// appends the current write group to the log. An error means that the disk has failed.
@@ -42,7 +46,7 @@ impl Engine {
         }
         if self.wal.is_idle() {
             self.write_page();
-            self.freeze(if self.log_age < LOG_AGE_MAX { self.config.memtable_bytes } else { 0 }, disk)?;
+            self.freeze(if self.is_log_old() { 0 } else { self.config.memtable_bytes }, disk)?;
             self.start_reclaiming(disk)?;
         }
         if self.wal.is_group_due() {
@@ -215,11 +219,12 @@ impl Engine {
 
     /// Returns the flush to start, if any. A memtable is flushed only after its log has become durable. Otherwise, the
     /// log might be removed while still being synced, and a write would have two ways to become durable: through the
-    /// log or through the table.
+    /// log or through the table. The copies of the kept keys must be durable too, because the flush removes the old
+    /// log.
     fn poll_flush(&mut self) -> Option<(JobId, Job)> {
         let durable = self.wal.durable();
         let frozen = self.frozen.as_ref()?;
-        if frozen.work != Work::Waiting || durable < frozen.last {
+        if frozen.work != Work::Waiting || durable < self.carried {
             return None;
         }
         let (memtable, last) = (frozen.memtable.clone(), frozen.last);

@@ -111,7 +111,7 @@ impl Engine {
     }
 
     /// Adds a write to the current frame, even if that frame is full.
-    fn add_to_frame(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(super) fn add_to_frame(&mut self, key: &[u8], value: Option<&[u8]>) {
         if matches!(self.status, EngineStatus::Open) {
             self.wal.append((key, value), usize::MAX);
             Arc::make_mut(&mut self.active).insert(key, value);

@@ -68,7 +68,7 @@ impl Engine {
     pub(super) fn start_reclaiming(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         if self.reclaim.is_wanted {
             self.freeze(0, disk)?;
-            if self.active.is_empty() {
+            if !self.has_new_writes() {
                 (self.reclaim.is_wanted, self.reclaim.until) = (false, Some(self.appended().0));
                 self.settled = false;
             }

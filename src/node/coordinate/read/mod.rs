@@ -43,6 +43,7 @@ use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
 use crate::node::coordinate::seats::{dead_first, further_stand_in, keepers};
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
@@ -299,6 +300,10 @@ impl Reads {
             ctx.end_op(op, read.deadline);
             repair_replicas(&read, replica, ctx);
         }
+    }
+
+    pub fn errand(&self, op: OpId) -> Option<Errand> {
+        self.open.get(&op).map(|read| Errand::Read(read.asker))
     }
 
     /// Returns whether `op` is an in-flight read.

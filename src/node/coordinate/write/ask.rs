@@ -24,6 +24,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
 use crate::node::coordinate::seats::keepers;
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
@@ -216,6 +217,10 @@ impl Questions {
             quorum,
         };
         self.0.insert(op, question);
+    }
+
+    pub fn errand(&self, op: OpId) -> Option<Errand> {
+        self.0.get(&op).map(|question| Errand::Query(question.asker))
     }
 
     /// Returns whether `op` is a query that is still outstanding.

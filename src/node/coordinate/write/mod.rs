@@ -40,6 +40,7 @@ use crate::node::coordinate::write::number::{
     Numbered, can_catch_up, number_again, number_and_store, number_hints,
 };
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
@@ -605,6 +606,10 @@ impl Writes {
         while let Some((&op, _)) = self.open.first_key_value() {
             self.expire(op, replica, ctx);
         }
+    }
+
+    pub fn errand(&self, op: OpId) -> Option<Errand> {
+        self.open.get(&op).map(|write| Errand::Write(write.asker)).or_else(|| self.questions.errand(op))
     }
 
     pub fn len(&self) -> usize {

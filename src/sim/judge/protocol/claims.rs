@@ -5,14 +5,15 @@ use std::format;
 use std::vec::Vec;
 
 use super::subject::Subject;
-use crate::base::id::NodeId;
+use crate::base::id::{Generation, NodeId};
 use crate::base::time::Instant;
 use crate::member::gossip::{Gossip, News};
 use crate::member::keepers::MANY;
+use crate::node::fact::Fact;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::stable::StableHint;
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 
 /// The number of a node's hints that the judge follows through a sweep.
 const FOLLOWED: usize = 16;
@@ -25,6 +26,8 @@ pub struct Claims {
     keepers: Vec<Keeper>,
     /// The hosts that have ever accused each node.
     accusers: BTreeMap<NodeId, BTreeSet<usize>>,
+    /// The latest heartbeat of each node that keeps hints, and the targets that it announced.
+    announced: BTreeMap<NodeId, (Generation, u64, Vec<NodeId>)>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -39,7 +42,11 @@ struct Keeper {
 
 impl Claims {
     pub fn new(hosts: usize) -> Claims {
-        Claims { keepers: std::vec![Keeper::default(); hosts], accusers: BTreeMap::new() }
+        Claims {
+            keepers: std::vec![Keeper::default(); hosts],
+            accusers: BTreeMap::new(),
+            announced: BTreeMap::new(),
+        }
     }
 
     /// Records the hints that the node on `host` must deliver before its new series can be swept.
@@ -52,6 +59,23 @@ impl Claims {
         for accusation in &gossip.accusations {
             self.accusers.entry(accusation.accused).or_default().insert(from);
         }
+    }
+
+    /// Checks that a node passes on what other nodes have announced about their hints.
+    pub fn relayed(&mut self, gossip: &Gossip, node: &Subject) -> Option<Finding> {
+        let News { card, heartbeat, keeps_for, .. } = &gossip.sender;
+        if !keeps_for.is_empty() {
+            self.announced.insert(card.node, (card.generation, *heartbeat, keeps_for.clone()));
+        }
+        let is_altered = |news: &&News| {
+            let own = self.announced.get(&news.card.node);
+            own.is_some_and(|own| {
+                (own.0, own.1) == (news.card.generation, news.heartbeat) && own.2 != news.keeps_for
+            })
+        };
+        let keeper = gossip.others.iter().find(is_altered)?.card.node;
+        let deed = format!("passed on a heartbeat of {keeper} with other hints than {keeper} had announced");
+        Some(node.finding("hint-not-announced", None, &deed).on([keeper]))
     }
 
     /// Checks that a node does not consider a member down unless another node has accused that member.
@@ -87,7 +111,7 @@ impl Keeper {
             return None;
         }
         let StableHint { target, key, .. } =
-            core::mem::take(owed).into_iter().find(|hint| is_held(hint, node))?;
+            core::mem::take(owed).into_iter().find(|hint| is_held(hint, node) || has_grown(hint, node))?;
         let deed = format!(
             "reported its hints from before series {series} as delivered, but one for {target} and {key:?} remains"
         );
@@ -116,6 +140,21 @@ impl Keeper {
         );
         Some(node.finding("hint-not-announced", Some(key), &deed))
     }
+}
+
+/// Returns whether later writes have been merged into a hint whose earlier state has never reached its target.
+fn has_grown(hint: &StableHint, node: &Subject) -> bool {
+    let Subject { world, ghost, stable, .. } = *node;
+    let StableHint { target, key, .. } = hint;
+    // The hint may otherwise have been dropped or rerouted, and then created anew.
+    let is_orderly =
+        || ghost.is_quiet() && !world.scenario().changes_layout() && world.first(Fact::HintDropped).is_none();
+    let lacks = |dot| {
+        let target = host_of(*target).and_then(|host| Subject::on(host, world, ghost, stable));
+        target.and_then(|it| it.load(key)).is_some_and(|held| !held.clock().covers(dot))
+    };
+    let mut dots = hint.clock().entries().iter().copied();
+    dots.any(|dot| stable.has_hint(node.host, &[*target], key, dot) && is_orderly() && lacks(dot))
 }
 
 /// Returns whether the node's disk still holds the very same hint. A table repair may have dropped it without a trace

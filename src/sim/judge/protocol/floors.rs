@@ -29,6 +29,10 @@ impl Floors {
         self.checked
     }
 
+    pub fn highest(&self) -> u32 {
+        self.highest
+    }
+
     /// Records a floor without checking it. For example, a floor may take effect only after a restart.
     pub fn note(&mut self, floor: u32) {
         self.highest = self.highest.max(floor);

@@ -9,6 +9,7 @@ use std::format;
 use super::subject::Subject;
 use crate::base::bytes::Bytes;
 use crate::base::id::{Generation, NodeId};
+use crate::base::time::Duration;
 use crate::causal::siblings::{Siblings, Version};
 use crate::member::gossip::{Card, Gossip};
 use crate::node::cluster::testimony::Testimony;
@@ -20,6 +21,7 @@ use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::newest_placement;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::stable::StableStorage;
+use crate::sim::world::fault::FaultKind;
 use crate::sim::world::host::host_of;
 use crate::sim::world::observation::Observation;
 
@@ -133,4 +135,16 @@ fn rules_out_a_mark(seen: &Observation) -> bool {
         }
         _ => false,
     }
+}
+
+/// Checks that a node on an intact disk outwaits read errors before it gives up the unreadable parts of a table.
+pub fn rewrites(node: &Subject) -> Option<Finding> {
+    // The margin allows for a clock that runs fast.
+    let wait = Duration::from_millis(node.machine().config().limits.read_errors_millis / 2);
+    let is_hasty = node.ghost.is_quiet()
+        && !node.world.has_failed_reads(node.host, wait)
+        && !node.may_suffer(FaultKind::Clock);
+    let deed =
+        format!("began to rewrite an intact table, although reads had not been failing for even {wait}");
+    is_hasty.then(|| node.finding("rewritten-in-haste", None, &deed))
 }

@@ -160,7 +160,7 @@ impl Replies {
 }
 
 /// Returns the dots of the data in `siblings`.
-fn dots(siblings: &Siblings) -> impl Iterator<Item = Dot> {
+pub fn dots(siblings: &Siblings) -> impl Iterator<Item = Dot> {
     siblings.versions().iter().map(|version| version.dot).chain(siblings.parts().iter().map(|part| part.dot))
 }
 

@@ -61,6 +61,36 @@ impl Stages {
         sweeper.leavers.retain(|&node, _| !layouts().any(|layout| layout.is_lost(node)));
     }
 
+    /// Returns the leavers that may still have hints, and for which the node's sweeps must therefore wait.
+    fn leavers(&self, node: &Subject) -> impl Iterator<Item = NodeId> {
+        let leavers = self.sweepers.get(&node.host).into_iter().flat_map(|sweeper| &sweeper.leavers);
+        leavers.filter_map(move |(&leaver, &(version, left))| {
+            let may_have_hints = self.reports.get(&leaver).is_none_or(|reports| reports.hintless < version);
+            (may_have_hints && node.world.now().since(left) < AWAITED && !node.may_suffer(FaultKind::Clock))
+                .then_some(leaver)
+        })
+    }
+
+    /// Checks that a node that has just adopted a layout is prepared for the next sweep.
+    pub fn moved(&self, node: &Subject) -> Option<Finding> {
+        let placement = node
+            .node
+            .placement()
+            .filter(|_| node.has_lost_nothing() && !node.world.scenario().may_force())?;
+        let SweepProgress { compared, known, .. } = node.node.sweep();
+        let is_dropped = |&leaver: &NodeId| {
+            leaver != node.node.id()
+                && placement.layout().member(leaver).is_none()
+                && !node.node.awaited_leavers().contains(&leaver)
+        };
+        let deed = if compared > known && placement.history().is_changing() {
+            format!("still counted series {compared} as compared after the replicas had changed")
+        } else {
+            format!("did not await the hints of {}, which has left", self.leavers(node).find(is_dropped)?)
+        };
+        Some(node.finding("sweep-ran-ahead", None, &deed))
+    }
+
     /// Checks what the node on `host` says of itself.
     pub fn gossiped(&mut self, host: usize, news: &News, node: Option<&Subject>) -> Option<Finding> {
         let SweepProgress { numbered, delivered, compared, known } = news.standing.sweep;
@@ -79,11 +109,7 @@ impl Stages {
         let node = node.filter(|node| node.has_lost_nothing() && !node.world.scenario().may_force())?;
         let placement = node.node.placement().filter(|&it| sweeper.placement.as_ref() == Some(it))?;
         let reports = |other| self.reports.get(&other).copied().unwrap_or_default();
-        let is_timed = node.world.faults().iter().all(|fault| fault.action.kind() != FaultKind::Clock);
-        let leavers = sweeper.leavers.iter().filter(|&(&leaver, &(version, left))| {
-            is_timed && reports(leaver).hintless < version && node.world.now().since(left) < AWAITED
-        });
-        let mut participants = placement.layout().nodes().chain(leavers.map(|(&leaver, _)| leaver));
+        let mut participants = placement.layout().nodes().chain(self.leavers(node));
         let is_behind =
             |&other: &NodeId| other != news.card.node && reports(other).stages[stage - 1] < stages[stage];
         let behind = participants.find(is_behind).filter(|_| !placement.history().is_changing())?;

@@ -3,6 +3,10 @@
 use std::format;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
+use crate::base::time::Now;
+use crate::causal::siblings::Siblings;
+use crate::node::fact::Fact;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
@@ -10,6 +14,9 @@ use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::StableStorage;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
+use crate::sim::world::fault::FaultKind;
+use crate::sim::world::host::Host;
+use crate::sim::world::observation::Observation;
 
 /// A running node with an undamaged disk, and what the judge knows about it.
 pub struct Subject<'a> {
@@ -43,6 +50,38 @@ impl<'a> Subject<'a> {
         self.ghost.lives(self.host) == Some(1)
     }
 
+    /// Returns the replicas of `key`, apart from this node.
+    pub fn other_replicas(&self, key: &[u8]) -> impl Iterator<Item = NodeId> {
+        self.node.replicas(key).iter().copied().filter(|&other| other != self.node.id())
+    }
+
+    pub fn machine(&self) -> &'a Host {
+        &self.world.hosts()[self.host]
+    }
+
+    /// Returns the readings of the node's clocks.
+    pub fn now(&self) -> Now {
+        self.machine().clock.read(self.world.now())
+    }
+
+    /// Returns the node's latest data for `key`. This is slow, so rules use it only to confirm a suspicion.
+    pub fn load(&self, key: &[u8]) -> Option<Siblings> {
+        self.node.reader(&self.machine().disk).read(key).ok()
+    }
+
+    /// Returns whether the node has reported `fact` in the current step.
+    pub fn has_reported(&self, fact: Fact) -> bool {
+        self.world
+            .observations()
+            .iter()
+            .any(|seen| matches!(seen, Observation::Reached { fact: it, .. } if *it == fact))
+    }
+
+    /// Returns whether the run has a fault of this kind, on any node and at any time.
+    pub fn may_suffer(&self, kind: FaultKind) -> bool {
+        self.world.faults().iter().any(|fault| fault.action.kind() == kind)
+    }
+
     pub fn is_synced(&self) -> bool {
         self.node.durable() == self.node.appended()
     }
@@ -54,12 +93,12 @@ impl<'a> Subject<'a> {
     }
 
     pub fn after_power_loss(&self) -> Option<Remains> {
-        remains::after_power_loss(&self.world.hosts()[self.host])
+        remains::after_power_loss(self.machine())
     }
 
     /// Opens the node's store with everything that the node has written to its files, whether synced or not.
     pub fn after_kill(&self) -> Option<Remains> {
-        let host = &self.world.hosts()[self.host];
+        let host = self.machine();
         remains::after_kill(host, host.disk.clone())
     }
 

@@ -90,7 +90,7 @@ fn judged(simulation: &Simulation, observations: &[Observation]) -> Vec<&'static
 
 /// Judges the `reply` of the node on `host` to a `request` from n3.
 fn replied(simulation: &Simulation, host: usize, request: Message, reply: Message) -> Vec<&'static str> {
-    let sent = |from, to, message| Observation::Sent { from, to, message, bytes: 0 };
+    let sent = |from, to, message| Observation::Sent { from, to, message, bytes: 0, meant: None };
     judged(simulation, &[sent(2, host, request), sent(host, 2, reply)])
 }
 
@@ -137,7 +137,7 @@ fn a_write_by_a_spare_actor_may_leave_its_node_only_after_a_sync() {
     let keys: BTreeSet<Bytes> = simulation.world.history().iter().map(|it| it.key.clone()).collect();
     let stores = keys.into_iter().map(|key| {
         let message = Message::Store { op: OP, siblings: stored(&simulation, &key), key, early: true };
-        Observation::Sent { from: 0, to: 1, message, bytes: 0 }
+        Observation::Sent { from: 0, to: 1, message, bytes: 0, meant: None }
     });
     let stores: Vec<Observation> = stores.collect();
     assert_eq!(judged(&simulation, &stores), ["spare-write-left-early"]);
@@ -164,8 +164,14 @@ fn a_state_counts_as_a_vote_only_if_its_proposal_has_arrived() {
     let answer = Box::new(RegisterAnswer::Holds { state: Arc::new(state), is_vote: true });
     let events = [
         Observation::ProposalArrived { host: 0, key, ballot },
-        Observation::Sent { from: 2, to: 0, message: look, bytes: 0 },
-        Observation::Sent { from: 0, to: 2, message: Message::Registered { op: OP, answer }, bytes: 0 },
+        Observation::Sent { from: 2, to: 0, message: look, bytes: 0, meant: None },
+        Observation::Sent {
+            from: 0,
+            to: 2,
+            message: Message::Registered { op: OP, answer },
+            bytes: 0,
+            meant: None,
+        },
     ];
     assert!(judged(&simulation, &events).is_empty());
     assert_eq!(judged(&simulation, &events[1..]), ["copy-counted-as-vote"]);
@@ -185,7 +191,11 @@ fn a_node_with_a_new_disk_must_not_deny_what_the_other_replicas_have() {
         let mut protocol = simulation.judge.protocol().clone();
         protocol.replies.started(2);
         for (from, to, message) in pair.iter().cloned() {
-            observe(&mut protocol, &simulation, &Observation::Sent { from, to, message, bytes: 0 });
+            observe(
+                &mut protocol,
+                &simulation,
+                &Observation::Sent { from, to, message, bytes: 0, meant: None },
+            );
         }
         kinds(&protocol) == ["answered-before-the-rebuild"]
     });
@@ -206,7 +216,8 @@ fn a_restarted_node_must_get_its_mark_back() {
     };
     run_to(&mut simulation, |it| returns_mark(it).is_some());
     let (from, gossip) = returns_mark(&simulation).expect("a node has just returned a mark");
-    let forgetful = Observation::Sent { from, to: 1, message: Message::Gossip(gossip), bytes: 0 };
+    let forgetful =
+        Observation::Sent { from, to: 1, message: Message::Gossip(gossip), bytes: 0, meant: None };
     assert_eq!(judged(&simulation, &[forgetful]), ["mark-withheld"]);
 }
 
@@ -244,7 +255,13 @@ fn gossip(simulation: &mut Simulation, change: impl Fn(&mut Gossip)) -> Observat
                 let mut gossip = gossip.clone();
                 gossip.wants_reply = true;
                 change(&mut gossip);
-                return Observation::Sent { from: 0, to: 2, message: Message::Gossip(gossip), bytes: 0 };
+                return Observation::Sent {
+                    from: 0,
+                    to: 2,
+                    message: Message::Gossip(gossip),
+                    bytes: 0,
+                    meant: None,
+                };
             }
         }
     }
@@ -397,7 +414,10 @@ fn a_node_must_keep_its_vote_until_it_adopts_the_layout() {
             Message::Decision(Box::new(Decision { next, ballot, step: DecisionStep::Answer(answer) }));
         judged(
             &simulation,
-            &[Observation::Sent { from: 0, to: 1, message, bytes: 0 }, Observation::Adopted { host: 0 }],
+            &[
+                Observation::Sent { from: 0, to: 1, message, bytes: 0, meant: None },
+                Observation::Adopted { host: 0 },
+            ],
         )
     };
     let current = node(&simulation, 0).sender().layout;

@@ -52,6 +52,12 @@ impl Transfers {
     /// Checks a node's claim to have all its slots under the layout `whole`. A majority of each slot's old replicas,
     /// and all that give up the slot, must have sent a page after they had adopted a newer layout.
     pub fn claimed(&mut self, whole: LayoutId, node: &Subject) -> Option<Finding> {
+        // A step may send gossip before it notices the loss.
+        let has_noticed = self.reborn.get(&node.host).is_some_and(|it| it.1 < node.world.now());
+        if has_noticed && node.node.is_rebuilding() && whole == node.node.sender().layout {
+            let deed = "reported all its slots as complete, although it is still rebuilding them";
+            return Some(node.finding("source-skipped", None, deed));
+        }
         self.changes.get(&node.host).filter(|it| it.id() == whole && !node.world.scenario().may_force())?;
         let placement = &self.changes.remove(&node.host)?;
         // A peer may have ended overlapping changes one by one, which can leave this node nothing to fetch.

@@ -75,6 +75,12 @@ impl Draft {
         span.unwrap_or_else(|| draw(&mut self.stream(table, key, 0)))
     }
 
+    /// Enables the checks that ordinary scenarios omit for the sake of speed, unless the file says otherwise.
+    pub fn check_thoroughly(&mut self) {
+        self.set("run", "rehearse", |_| Some("15%".into()));
+        self.set("run", "transcripts", |_| Some(true.into()));
+    }
+
     /// Appends a table, given as TOML, to the array `name`.
     pub fn push(&mut self, name: &str, table: &str) {
         if let Value::Array(tables) =

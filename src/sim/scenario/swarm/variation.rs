@@ -67,6 +67,7 @@ pub fn vary(text: &str, name: &str, seed: u64) -> Result<String, Problem> {
         // A member that has lost its disk does not vote on strong keys until an operator commits a layout.
         draft.push("fault", &format!("commit = {{ at = '{}ns', node = 'n1' }}", scenario.duration.0 - 1));
     }
+    draft.check_thoroughly();
     draft.made.insert("name".into(), format!("{name}-varied").into());
     Ok(format!("{comment}\n{}", draft.text()))
 }

@@ -19,11 +19,15 @@ impl World {
     pub(super) fn send(&mut self, from: usize, at: Instant, out: &mut Outbox) {
         let Some(sender) = self.hosts[from].sender else { return };
         for send in out.sends.drain(..) {
-            let Some(to) = self.recipient(from, &send.to) else { continue };
+            let Some(to) = self.recipient(from, &send.to) else {
+                self.observations.push(Observation::Unroutable);
+                continue;
+            };
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
             let (kind, bytes) = (kind_of(&send.message), self.scratch.frame.len());
-            self.observations.push(Observation::Sent { from, to, message: send.message, bytes });
+            let meant = if let Target::Node(node) = send.to { Some(node) } else { None };
+            self.observations.push(Observation::Sent { from, to, meant, message: send.message, bytes });
             let fate = self.fate(Subject { from, to, kind }, bytes);
             let frame: Arc<[u8]> = self.scratch.frame.as_slice().into();
             let Fate::Arrives { after, again, garbled, astray } = fate else {

@@ -217,6 +217,7 @@ impl World {
                 self.lister.answer(ordinal, outcome, done);
                 continue;
             }
+            self.note_reply(tag, &outcome);
             self.note_acknowledgement(client, ordinal, &outcome);
             let at = done + self.client_latency(client, "response");
             self.queue.schedule(at, Event::Answer { client, ordinal, outcome: Some(outcome.into()) });

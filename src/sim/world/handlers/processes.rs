@@ -4,7 +4,6 @@ use std::format;
 use std::string::String;
 
 use crate::base::time::Duration;
-use crate::disk::{Disk, DiskError};
 use crate::node::open::OpenError;
 use crate::node::outbox::Halt;
 use crate::sim::world::World;
@@ -182,12 +181,9 @@ impl World {
         self.queue.schedule(self.now + SUPERVISED, Event::Supervise { node: node as u32, boot });
     }
 
-    /// Handles a node that has halted. If a disk fault explains the halt, the supervisor restarts the node. A full disk
-    /// is no explanation while the node still has its reserve.
+    /// Handles a node that has halted. If a disk fault explains the halt, the supervisor restarts the node.
     pub(super) fn halted(&mut self, node: usize, halt: Halt) {
-        let host = &mut self.hosts[node];
-        let has_room = halt == Halt::Storage(DiskError::Full) && host.disk.len(storage::RESERVE).is_ok();
-        let explained = host.is_hurt() && matches!(halt, Halt::Storage(_)) && !has_room;
+        let explained = self.hosts[node].explains(halt);
         self.stop(node);
         if explained {
             self.call_supervisor(node);

@@ -1,5 +1,7 @@
 //! Records details of nodes' replies and messages that the judge could not reconstruct later.
 
+use crate::base::id::ClientTag;
+use crate::node::coordinate::answer::Asker;
 use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::request::Outcome;
@@ -9,6 +11,13 @@ use crate::sim::world::host::host_of;
 use crate::sim::world::observation::Observation;
 
 impl World {
+    pub(super) fn note_reply(&mut self, tag: ClientTag, outcome: &Outcome) {
+        if self.scenario.transcripts {
+            self.observations
+                .push(Observation::Replied { asker: Asker::Client(tag), outcome: outcome.clone().into() });
+        }
+    }
+
     pub(super) fn note_acknowledgement(&mut self, client: u32, ordinal: u32, outcome: &Outcome) {
         let open = self.clients[client as usize].open.as_ref();
         let Some(open) = open.filter(|open| open.ordinal == ordinal) else { return };
@@ -25,6 +34,9 @@ impl World {
     }
 
     pub(super) fn note_input(&mut self, to: usize, input: &Input) {
+        if self.scenario.transcripts {
+            self.observations.extend(transcribed(input));
+        }
         if let Input::Client { tag, request, .. } = input
             && !request.command.is_write()
             && let Some(open) = &self.clients[(tag.0 >> 32) as usize].open
@@ -43,4 +55,22 @@ impl World {
             self.observations.push(Observation::ForwardArrived { op: forwarding.op, from, to });
         }
     }
+}
+
+/// Returns what the transcripts need to know about an input.
+fn transcribed(input: &Input) -> Option<Observation> {
+    let (asker, request) = match *input {
+        Input::Client { tag, ref request, .. } => (Asker::Client(tag), request),
+        Input::Peer { from, message: Message::Gossip(_) | Message::Attested(..) } => {
+            return Some(Observation::Heard { from: from.node });
+        }
+        Input::Peer { from, ref message } if message.is_response() => {
+            return Some(Observation::Received { from, message: message.clone() });
+        }
+        Input::Peer { from, ref message } => {
+            message.forwarding().map(|it| (Asker::Peer { node: from.node, op: it.op }, &it.request))?
+        }
+        _ => return None,
+    };
+    Some(Observation::Requested { asker, request: request.clone().into() })
 }

@@ -15,7 +15,7 @@ pub struct Theme {
     pub handicaps: &'static [Handicap],
 }
 
-pub const THEMES: [&Theme; 15] = [
+pub const THEMES: [&Theme; 18] = [
     &POWER_CUTS,
     &AMNESIA,
     &DUELS,
@@ -31,6 +31,9 @@ pub const THEMES: [&Theme; 15] = [
     &LONG_CLOCKS,
     &FULL_DISKS,
     &MAINTENANCE,
+    &OUTAGES,
+    &SUSPENSIONS,
+    &CONFLICTS,
 ];
 
 /// Nodes lose what they have not synced, after others may have seen it.
@@ -181,4 +184,34 @@ const MAINTENANCE: Theme = Theme {
     first: &[Split, MissedWrites, Move],
     second: &[Rollout, Rollout, Leave],
     handicaps: &[Sloppy, Sweeps, FewReplicas],
+};
+
+/// Stand-ins coordinate the same keys in one outage after another, and hand their hints off in between.
+const OUTAGES: Theme = Theme {
+    nodes: &[4, 5, 6],
+    beat: (512, 1_000),
+    workloads: &[Overwrites],
+    first: &[Shatter],
+    second: &[Rest, Rest, Rest, Full, Crash],
+    handicaps: &[Sloppy, FewReplicas, WeakQuorums],
+};
+
+/// Nodes sleep through the deadlines of requests that they have begun or that are on their way.
+const SUSPENSIONS: Theme = Theme {
+    nodes: &[3, 4, 5],
+    beat: (1_024, 2_000),
+    workloads: &[Commands, Types, Types, Overwrites],
+    first: &[Pause, Pause, Stall],
+    second: &[Pause, WrongClock, LateFrames],
+    handicaps: &[Strict, Distance],
+};
+
+/// Deletes and overwrites race with edits of the same keys, on replicas that have missed some of them.
+const CONFLICTS: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (256, 1_000),
+    workloads: &[Contended],
+    first: &[MissedWrites, Rivalry, Split],
+    second: &[Rest, LostReplies, LateFrames],
+    handicaps: &[Sloppy, Distance, RareExchange],
 };

@@ -16,12 +16,16 @@ pub enum Workload {
     Contexts,
     Sessions,
     Plain,
+    /// Plain writes to a few keys.
+    Overwrites,
     /// Few keys are written twice, so a lost write stays lost.
     Cold,
     /// Keys are written at first and only deleted later, so a resurrected value stays.
     Deletes,
     Types,
     Commands,
+    /// All clients send all kinds of command for the same few keys.
+    Contended,
     Expiry,
     Scripts,
 }
@@ -34,10 +38,12 @@ impl Workload {
             Self::Contexts => (&["get = 1, update = 2", "get = 1, update = 2, add = 2, stale = 1"], 8, 63),
             Self::Sessions => (&["get = 6, update = 3, recreate = 1"], 2, 31),
             Self::Plain => (&["get = 1, put = 1", "get = 3, put = 4, delete = 1"], 64, 255),
+            Self::Overwrites => (&["get = 1, put = 2"], 2, 15),
             Self::Cold => (&["add = 2, get = 1", "put = 2, get = 1"], 256, 1_023),
             Self::Deletes => (&["delete = 3, get = 1"], 32, 127),
             Self::Types => (&["incr = 1", "sadd = 3, srem = 2", "clash = 1"], 2, 15),
             Self::Commands => (&["own = 1", "shared = 1"], 4, 15),
+            Self::Contended => (&["shared = 1"], 2, 7),
             Self::Expiry => (&["expire = 1"], 32, 127),
             Self::Scripts => return scripts::draw(draft, stage),
         };
