@@ -32,11 +32,9 @@ use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::NUMBER_MAX;
 use crate::storage::manifest::{self, CURRENT, Contents, Manifest};
 use crate::storage::memtable::Memtable;
-use crate::storage::record;
-use crate::storage::record::Record;
+use crate::storage::record::{self, Record};
 use crate::storage::reserve;
-use crate::storage::table::TableMeta;
-use crate::storage::table::filter;
+use crate::storage::table::{TableMeta, filter};
 use crate::storage::wal::{self, LogStart, Position, Wal};
 
 /// The result of recovery.

@@ -129,7 +129,8 @@ pub struct Wal {
 impl Wal {
     /// Starts the first log of a store that is being opened. All writes up to `recovered` are durable in other files.
     /// The caller must sync the directory to persist the entries for the log and any other new files. The start frame
-    /// becomes durable together with the first write. The `copies` are durable at once.
+    /// becomes durable together with the first write. If there are `copies` of kept keys, this function writes and
+    /// syncs them.
     pub fn create(
         number: u64,
         manifest: u64,

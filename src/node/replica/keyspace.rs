@@ -42,7 +42,8 @@ pub const WHOLE: &[u8] = &[NOTE, b'w', b'h', b'o', b'l', b'e'];
 /// The engine key of the note listing the slots that the floor must not cover yet.
 pub const UNPROVEN: &[u8] = &[NOTE, b'u', b'n', b'p', b'r', b'o', b'v', b'e', b'n'];
 
-/// The engine keys of the notes that no other replica can restore.
+/// The engine keys of the notes that no other replica can restore. Every log carries them, because damage to a table
+/// could destroy them for good. A damaged log, by contrast, makes the node refetch all its data.
 pub const IRREPLACEABLE: [&[u8]; 7] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS];
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];

@@ -440,7 +440,7 @@ impl Replica {
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         self.store.engine.shorten_log(disk).map_err(|poisoned| poisoned.why)?;
         if self.store.floor.series() > 0 && !self.store.engine.is_full() {
-            // The table holding the previous floor record may be damaged, and no other replica can restore a floor.
+            // The floor may cover more slots than its last record does.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);
         }
         self.store.engine.close(disk).map_err(|poisoned| poisoned.why)
