@@ -10,6 +10,7 @@
 //! - Bincode accepts trailing bytes, so `decode` checks that the value consumes the entire input.
 //! - Decoding a recursive type can overflow the stack, so no encodable type is recursive.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use bincode::{BorrowDecode, Decode, Encode};
@@ -310,6 +311,43 @@ impl<'de, C, T: BorrowDecode<'de, C>, const K: usize> BorrowDecode<'de, C> for F
         decoder: &mut D,
     ) -> Result<Few<T, K>, bincode::error::DecodeError> {
         decode_few(decoder, T::borrow_decode)
+    }
+}
+
+/// A list that has been added to an existing format. An empty list takes no bytes, so old data remains valid. Any other
+/// list begins with a zero byte, and the field after the list must therefore never begin with one.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Extension<T>(pub Arc<[T]>);
+
+impl<T> Default for Extension<T> {
+    fn default() -> Self {
+        Extension(Arc::default())
+    }
+}
+
+impl<T: Encode> Encode for Extension<T> {
+    fn encode<E: bincode::enc::Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
+        if self.0.is_empty() { Ok(()) } else { (0u8, &*self.0).encode(encoder) }
+    }
+}
+
+impl<C, T: Decode<C>> Decode<C> for Extension<T> {
+    fn decode<D: bincode::de::Decoder<Context = C>>(
+        decoder: &mut D,
+    ) -> Result<Self, bincode::error::DecodeError> {
+        use bincode::de::read::Reader;
+        match decoder.reader().peek_read(1) {
+            Some([0, ..]) => <(u8, Vec<T>)>::decode(decoder).map(|(_, list)| Extension(list.into())),
+            _ => Ok(Extension::default()),
+        }
+    }
+}
+
+impl<'de, C, T: Decode<C>> BorrowDecode<'de, C> for Extension<T> {
+    fn borrow_decode<D: bincode::de::BorrowDecoder<'de, Context = C>>(
+        decoder: &mut D,
+    ) -> Result<Self, bincode::error::DecodeError> {
+        Self::decode(decoder)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Deletes expired keys to reclaim their disk space.
 //!
 //! Each replica's storage engine indexes its keys by expiry time. An expired key is deleted by its first responsive
-//! replica in ring order. That replica proceeds just as a client would: it first reads the key, and then deletes only
+//! replica in layout order. That replica proceeds just as a client would: it first reads the key, and then deletes only
 //! the versions that the read's context covers. As a result, a concurrent write survives, and the replicas need not
 //! agree on the time.
 //!

@@ -37,6 +37,8 @@ facts! {
     LayoutAdopted = "layout_adopted",
     /// A majority of the members accepted the layout that this node had proposed.
     LayoutDecided = "layout_decided",
+    /// The layout that this node had proposed keeps some slots away from their place on the ring, so less data moves.
+    SlotsPinned = "slots_pinned",
     /// All data had been transferred, so a node retired the older layouts.
     LayoutsEnded = "layouts_ended",
     /// A node deleted its data for a slot that had moved to other nodes.

@@ -40,12 +40,12 @@ impl<'a> Look<'a> {
         self.cluster.placement()
     }
 
-    /// Returns the replicas of a slot in ring order, or an empty list while the cluster is forming.
+    /// Returns the replicas of a slot in layout order, or an empty list while the cluster is forming.
     pub fn replicas_of(self, slot: Slot) -> &'a [NodeId] {
         self.cluster.placement().map_or(&[], |placement| placement.replicas(slot))
     }
 
-    /// Returns the replicas of a key in ring order, or an empty list while the cluster is forming.
+    /// Returns the replicas of a key in layout order, or an empty list while the cluster is forming.
     pub fn replicas(self, key: &[u8]) -> &'a [NodeId] {
         self.replicas_of(slot_of(key))
     }

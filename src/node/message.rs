@@ -32,7 +32,7 @@ pub const PINGS_SINCE: u8 = 22;
 /// The protocol version that introduced [`Message::Tagged`].
 pub const TAGS_SINCE: u8 = 23;
 /// The protocol version that introduced [`Message::Leavers`].
-pub const LEAVERS_SINCE: u8 = 25;
+const LEAVERS_SINCE: u8 = 25;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.

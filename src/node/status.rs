@@ -198,8 +198,7 @@ impl Look<'_> {
             let standing = self.cluster.view().standing(node);
             match placement.gains(node, slot) {
                 true => placement.fetches(node, slot) && standing.whole == placement.id(),
-                // A node that fetches data although it has gained no slot is rebuilding a lost disk.
-                false => standing.transfer.is_none() || placement.slots_to_fetch(node) > 0,
+                false => !plan::is_restoring(node, placement, self.cluster.view()),
             }
         };
         let counts =
@@ -322,6 +321,7 @@ impl Look<'_> {
     }
 
     /// Returns the layout that an operator's orders would produce, or `None` if they would currently have no effect.
+    /// Its [pins](crate::ring::trades) may be missing, because they are slow to compute.
     pub fn after_orders(self, orders: &Orders) -> Option<Result<Layout, LayoutError>> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         if !orders.gone.is_empty() {

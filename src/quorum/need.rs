@@ -48,7 +48,7 @@ impl fmt::Display for Knob {
     }
 }
 
-/// A key's replicas in ring order, with their zones.
+/// A key's replicas in layout order, with their zones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replicas {
     nodes: PerReplica<NodeId>,
@@ -62,7 +62,7 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// Builds a key's replica list. `replicas` gives the replicas in ring order, each with its zone. `local` is the
+    /// Builds a key's replica list. `replicas` gives the replicas in layout order, each with its zone. `local` is the
     /// zone of the node that received the request.
     pub fn new<'a>(n: u8, local: &Zone, replicas: impl Iterator<Item = (NodeId, &'a Zone)>) -> Replicas {
         let mut nodes: PerReplica<NodeId> = PerReplica::new();

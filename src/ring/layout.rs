@@ -9,6 +9,8 @@ use crate::base::id::NodeId;
 use crate::base::limits::{MEMBERS_MAX, N_MAX, NAME_MAX};
 use crate::base::site::Site;
 use crate::base::time::WallTime;
+use crate::ring::pins::Pins;
+use crate::ring::spread::Spread;
 use crate::ring::strong::StrongPrefixes;
 
 /// The maximum total capacity, which caps the number of tokens at 2 million.
@@ -78,6 +80,8 @@ pub struct Layout {
     pub founding: Founding,
     /// The layout version. A cluster's first layout is version 1.
     pub version: u32,
+    /// The exceptions to the ring. Their encoding relies on the next field, `n`, never being zero.
+    pub pins: Pins,
     /// The number of replicas per key, in `1..=N_MAX`. If there are fewer hosts than `n`, every host has a replica of
     /// every key.
     pub n: u8,
@@ -109,6 +113,8 @@ pub enum LayoutError {
     LongZone(NodeId),
     /// There are too many strong key prefixes, or the list is not in normal form.
     Prefixes,
+    /// A pin names invalid slots or replicas.
+    Pins,
 }
 
 impl fmt::Display for LayoutError {
@@ -129,6 +135,7 @@ impl fmt::Display for LayoutError {
             LayoutError::LongZone(node) => {
                 write!(f, "the zone or host name of {node} is longer than {NAME_MAX} bytes")
             }
+            LayoutError::Pins => f.write_str("the list of pinned slots is invalid"),
             LayoutError::Prefixes => f.write_str("the list of strong prefixes is invalid"),
         }
     }
@@ -138,13 +145,13 @@ impl Layout {
     /// Creates a layout, or returns an error if it would be invalid. `members` may be in any order.
     pub fn new(version: u32, n: u8, mut members: Vec<Member>) -> Result<Layout, LayoutError> {
         members.sort_by_key(|member| member.node);
-        let (founding, strong, lost) = Default::default();
-        let layout = Layout { founding, version, n, strong, members, lost };
+        let (founding, pins, strong, lost) = Default::default();
+        let layout = Layout { founding, version, pins, n, strong, members, lost };
         layout.validate()?;
         Ok(layout)
     }
 
-    /// Returns the layout that follows this one. `lost` lists the former members whose data is lost.
+    /// Returns the layout that follows this one, without pins. `lost` lists the former members whose data is lost.
     pub fn next(&self, n: u8, members: Vec<Member>, mut lost: Vec<NodeId>) -> Result<Layout, LayoutError> {
         lost.sort_unstable();
         lost.dedup();
@@ -201,6 +208,9 @@ impl Layout {
         if !self.strong.is_valid() {
             return Err(LayoutError::Prefixes);
         }
+        if !self.pins.all().is_empty() && !self.pins.are_valid(&self.spread()) {
+            return Err(LayoutError::Pins);
+        }
         let sum = self.members.iter().map(|member| u64::from(member.capacity)).sum();
         if sum > CAPACITY_SUM_MAX { Err(LayoutError::TooMuchCapacity(sum)) } else { Ok(()) }
     }
@@ -223,6 +233,10 @@ impl Layout {
     /// Returns the effective number of replicas per key: `n`, or the number of hosts if that is smaller.
     pub fn copies(&self) -> usize {
         self.hosts().min(self.n.into())
+    }
+
+    pub fn spread(&self) -> Spread {
+        Spread::new(self.members.iter().map(|member| &member.site), self.copies())
     }
 
     /// Returns the IDs of all members, sorted.

@@ -5,8 +5,11 @@
 pub mod history;
 pub mod layout;
 pub mod owners;
+pub mod pins;
 pub mod placement;
 pub mod preference;
 pub mod slots;
+pub mod spread;
 pub mod strong;
 pub mod token;
+pub mod trades;

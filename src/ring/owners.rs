@@ -9,6 +9,8 @@
 //! Nodes on the same host are never replicas of the same slot. If there are fewer than N hosts, a slot has fewer than N
 //! replicas.
 //!
+//! A layout's [pins](super::pins) override the ring for the slots that they name.
+//!
 //! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and at most
 //! 8 × N + 4 bytes per slot. For 1000 members, this comes to 2.5 MB.
 //!
@@ -20,12 +22,11 @@
 //! others. On average, the number of steps is the total number of tokens divided by the number of tokens in the
 //! smallest required zone.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::limits::{PerReplica, SLOTS};
-use crate::ring::layout::{Layout, Member};
+use crate::base::limits::SLOTS;
+use crate::ring::layout::Layout;
 use crate::ring::token::{Token, node_tokens, slot_token, slots_up_to};
 
 /// A virtual node: a token and the index of its member in the layout.
@@ -40,8 +41,8 @@ pub struct Owners {
     layout: Layout,
     /// The virtual nodes, sorted by token, with ties broken by member.
     ring: Vec<VirtualNode>,
-    /// The first slot of each arc. An arc is the range of slots between two adjacent tokens; all slots in an arc have
-    /// the same replicas.
+    /// The first slot of each arc. An arc ends at the next token, or where a pin begins or ends; all slots in an arc
+    /// have the same replicas.
     firsts: Vec<u16>,
     /// The arc index of each slot.
     arcs: Vec<u16>,
@@ -61,22 +62,24 @@ impl Owners {
             ring.extend(tokens.map(|token| VirtualNode { token, member: index }));
         }
         ring.sort_unstable();
-        let (zones, zone_count) = number_zones(layout.members());
-        let (hosts, width) = (number_hosts(layout.members()), layout.copies());
+        let (spread, width) = (layout.spread(), layout.copies());
         let (mut firsts, mut arcs, mut replicas) = (Vec::new(), Vec::with_capacity(SLOTS.into()), Vec::new());
         // The slots after the last token wrap around to the first token.
         let ends = ring.iter().map(|virtual_node| slots_up_to(virtual_node.token)).chain([SLOTS]);
         let mut first = 0;
         for (from, end) in ends.enumerate() {
-            if end == first {
-                continue;
+            while first < end {
+                let (pinned, until) = layout.pins.at(first);
+                let chosen = pinned.map_or_else(
+                    || spread.choose(walk(&ring, from)),
+                    |pinned| pinned.iter().copied().collect(),
+                );
+                assert_eq!(chosen.len(), width, "the walk should find enough members");
+                replicas.extend(chosen.iter().map(|&member| layout.members()[member as usize].node));
+                arcs.resize(end.min(until).into(), firsts.len() as u16);
+                firsts.push(first);
+                first = end.min(until);
             }
-            let chosen = choose(walk(&ring, from), (&zones, &hosts), zone_count, width);
-            assert_eq!(chosen.len(), width, "the walk should find enough members");
-            replicas.extend(chosen.iter().map(|&member| layout.members()[member as usize].node));
-            arcs.resize(end.into(), firsts.len() as u16);
-            firsts.push(first);
-            first = end;
         }
         Owners { layout: layout.clone(), ring, firsts, arcs, replicas, width }
     }
@@ -85,8 +88,7 @@ impl Owners {
         &self.layout
     }
 
-    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. Nodes in distinct zones come
-    /// first, in ring order, followed by nodes in zones that already have a replica.
+    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
         assert!(slot.0 < SLOTS, "no such slot");
         let start = usize::from(self.arcs[usize::from(slot.0)]) * self.width;
@@ -114,55 +116,4 @@ fn first_after(ring: &[VirtualNode], slot: Slot) -> usize {
 /// Returns the members in token order, for one pass around the ring starting at token index `from`.
 fn walk(ring: &[VirtualNode], from: usize) -> impl Iterator<Item = u32> {
     ring[from..].iter().chain(&ring[..from]).map(|virtual_node| virtual_node.member)
-}
-
-/// Returns each member's zone number and the total number of zones.
-fn number_zones(members: &[Member]) -> (Vec<u32>, usize) {
-    let mut numbers = BTreeMap::new();
-    let mut zones = Vec::with_capacity(members.len());
-    for member in members {
-        let next = numbers.len() as u32;
-        zones.push(*numbers.entry(&member.site.zone).or_insert(next));
-    }
-    (zones, numbers.len())
-}
-
-/// Returns a host number for each member: the index of the first member on the same host.
-fn number_hosts(members: &[Member]) -> Vec<u32> {
-    let mut firsts = BTreeMap::new();
-    let number = |(index, member): (u32, &Member)| match member.site.host {
-        Some(_) => *firsts.entry(member.site.clone()).or_insert(index),
-        None => index,
-    };
-    (0..).zip(members).map(number).collect()
-}
-
-/// Returns the first `width` members of `walk` that are on distinct hosts. Members in zones that are not yet
-/// represented are preferred.
-fn choose(
-    walk: impl Iterator<Item = u32>,
-    (zones, hosts): (&[u32], &[u32]),
-    zone_count: usize,
-    width: usize,
-) -> PerReplica<u32> {
-    let host_of = |member: u32| hosts[member as usize];
-    let zone_of = |member: u32| zones[member as usize];
-    let zones_wanted = width.min(zone_count);
-    let (mut chosen, mut sharing) = (PerReplica::new(), PerReplica::new());
-    for member in walk {
-        if chosen.len() == zones_wanted && chosen.len() + sharing.len() >= width {
-            break;
-        }
-        if chosen.iter().chain(&sharing).any(|&earlier| host_of(earlier) == host_of(member)) {
-            continue;
-        }
-        if chosen.iter().all(|&earlier| zone_of(earlier) != zone_of(member)) {
-            chosen.push(member);
-        } else if sharing.len() < width {
-            sharing.push(member);
-        }
-    }
-    assert_eq!(chosen.len(), zones_wanted, "the walk should find a member in each required zone");
-    chosen.extend(sharing.into_iter().take(width - zones_wanted));
-    chosen
 }

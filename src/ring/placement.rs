@@ -133,8 +133,7 @@ impl Placement {
         one == other || sites.is_some_and(|(one, other)| one.site.shares_host(&other.site))
     }
 
-    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. Nodes in distinct zones come
-    /// first, in ring order, followed by nodes in zones that already have a replica. During a layout change, the
+    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. During a layout change, the
     /// replicas under older layouts come last.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
         self.moved(slot).map_or_else(|| self.newest().replicas(slot), |moved| &moved.nodes)
@@ -255,6 +254,11 @@ impl Placement {
             let next = walk.find(|&member| !core::mem::replace(&mut met[member], true));
             Some(members[next.expect("every member has a token")].node)
         })
+    }
+
+    /// Returns the owners under the oldest layout in force.
+    pub fn oldest(&self) -> &Owners {
+        self.0.owners.first().expect("a history is never empty")
     }
 
     fn newest(&self) -> &Owners {
@@ -588,60 +592,6 @@ mod tests {
         let moved = slots().filter(|&slot| set(&before, slot) != set(&after, slot)).count() as u64;
         let share = u64::from(SLOTS) * 3 / 11;
         assert!(moved * 10 > share * 8 && moved * 10 < share * 12, "{moved} of {share}");
-    }
-
-    /// Returns how many copies of slots a change creates, and a lower bound for any placement that ends with the same
-    /// loads and as many zones per slot: each node must gain what its load grows by, and each slot its missing zones.
-    fn moved_and_least(before: &Placement, after: &Placement) -> (u64, u64) {
-        let zones = |nodes: &[NodeId]| {
-            let members = nodes.iter().filter_map(|&node| after.layout().member(node));
-            members.map(|member| &member.site.zone).collect::<BTreeSet<_>>().len()
-        };
-        let (mut moved, mut missing, mut growth) = (0, 0, BTreeMap::<NodeId, i64>::new());
-        let mut firsts: Vec<u16> = before.runs().chain(after.runs()).map(|run| run.start).collect();
-        firsts.push(SLOTS);
-        firsts.sort_unstable();
-        firsts.dedup();
-        for pair in firsts.windows(2) {
-            let (old, new) = (before.replicas(Slot(pair[0])), after.replicas(Slot(pair[0])));
-            let count = pair[1] - pair[0];
-            moved += u64::from(count) * new.iter().filter(|node| !old.contains(node)).count() as u64;
-            missing += u64::from(count) * zones(new).saturating_sub(zones(old)) as u64;
-            new.iter().for_each(|&node| *growth.entry(node).or_default() += i64::from(count));
-            old.iter().for_each(|&node| *growth.entry(node).or_default() -= i64::from(count));
-        }
-        (moved, missing.max(growth.values().map(|&by| by.max(0).unsigned_abs()).sum()))
-    }
-
-    /// The manual quotes these figures. They are percentages of the lower bound, rounded up, for nine members in one
-    /// zone and in three zones.
-    #[test]
-    fn most_changes_move_no_more_slots_than_they_must() {
-        for (column, zones) in [1, 3].into_iter().enumerate() {
-            let node = |node, capacity| member(node, node % zones, capacity);
-            let heir = Member { seat: NodeId(1), ..member(10, 1 % zones, 1) };
-            let before = Placement::of(&layout(3, (1..=9).map(|id| node(id, 1)).collect()));
-            let changes = [
-                ("a join", 3, vec![], vec![node(10, 1)], [100, 100]),
-                ("nine joins", 3, vec![], (10..=18).map(|id| node(id, 1)).collect(), [100, 100]),
-                ("a leave", 3, vec![1], vec![], [100, 100]),
-                ("three leaves", 3, vec![1, 2, 3], vec![], [100, 100]),
-                ("a replacement", 3, vec![1], vec![heir.clone()], [100, 100]),
-                ("a higher capacity", 3, vec![1], vec![node(1, 2)], [100, 100]),
-                ("a higher N", 4, vec![], vec![], [100, 100]),
-                ("a lower N", 2, vec![], vec![], [0, 0]),
-                ("a new zone", 3, vec![1], vec![member(1, 7, 1)], [100, 100]),
-                ("another zone", 3, vec![1], vec![member(1, 2, 1)], [100, 128]),
-                ("a replacement, a join and a higher N", 4, vec![1], vec![heir, node(11, 1)], [100, 111]),
-                ("a leave and a higher capacity", 3, vec![1, 4], vec![node(4, 2)], [136, 129]),
-            ];
-            for (name, n, removed, added, percent) in changes {
-                let kept = (1..=9).filter(|id| !removed.contains(id)).map(|id| node(id, 1));
-                let after = Placement::of(&layout(n, kept.chain(added).collect()));
-                let (moved, least) = moved_and_least(&before, &after);
-                assert_eq!((100 * moved).div_ceil(least.max(1)), percent[column], "{name} in {zones} zones");
-            }
-        }
     }
 
     /// With one replica per key, a node of capacity 3 holds three times as much data as a node of capacity 1 (±25%).

@@ -26,7 +26,7 @@ pub fn order(
     };
     let mut ranked: PerReplica<(u8, NodeId)> =
         placement.replicas(slot).iter().map(|&node| (rank(node), node)).collect();
-    // The sort is stable, so replicas of the same rank stay in ring order.
+    // The sort is stable, so replicas of the same rank stay in layout order.
     ranked.sort_by_key(|&(rank, _)| rank);
     ranked.iter().map(|&(_, node)| node).collect()
 }

@@ -50,6 +50,16 @@ fn a_kept_key_stays_in_the_log_through_a_crash_at_any_point_of_a_recovery() {
 }
 
 #[test]
+fn a_kept_key_that_an_earlier_build_left_in_a_table_returns_to_the_log() {
+    let mut disk = with_floor().disk;
+    Engine::open_keeping(small(), &[], &mut disk).expect("the store opens");
+    let mut store = open(disk);
+    store.engine.log_kept_keys(&mut store.disk);
+    store.sync().expect("the disk works");
+    assert_survives_without_tables(&store.disk);
+}
+
+#[test]
 fn a_flush_waits_until_the_next_log_has_the_kept_keys() {
     let mut store = with_floor();
     store.put("large", Some(&"x".repeat(small().memtable_bytes as usize)));

@@ -39,7 +39,13 @@ pub struct Proposer {
 impl Proposer {
     /// Starts an attempt to make `next` the successor of the `current` layout, unless this proposer is backing off.
     /// Call this method in every gossip round until a decision is reached.
-    pub fn propose(&mut self, me: NodeId, life: Generation, current: &Layout, next: Layout) -> Messages {
+    pub fn propose(
+        &mut self,
+        me: NodeId,
+        life: Generation,
+        current: &Layout,
+        next: impl FnOnce() -> Layout,
+    ) -> Messages {
         if self.pause > 0 {
             self.pause -= 1;
             return Messages::new();
@@ -49,6 +55,7 @@ impl Proposer {
         self.pause = self.attempts.min(PAUSE_MAX);
         self.attempts += 1;
         let ballot = Ballot { round: self.round, node: me };
+        let next = next();
         let id = next.id();
         self.lost = next.lost().to_vec();
         self.proposal = Some((id, Proposal::new(ballot, current.members().len(), next)));
@@ -106,7 +113,7 @@ mod tests {
         let layout = Bench::new(3).placement.layout().clone();
         let rounds = [1, 2].map(|life| {
             let mut proposer = Proposer { round: 7, ..Proposer::default() };
-            proposer.propose(NodeId(1), Generation::nth(life), &layout, layout.clone());
+            proposer.propose(NodeId(1), Generation::nth(life), &layout, || layout.clone());
             proposer.round
         });
         assert!(7 < rounds[0] && rounds[0] < rounds[1], "{rounds:?}");

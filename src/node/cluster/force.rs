@@ -16,6 +16,7 @@ use crate::member::view::ClusterView;
 use crate::ring::history::History;
 use crate::ring::layout::{Layout, Member};
 use crate::ring::placement::Placement;
+use crate::ring::trades;
 
 /// Returns the sorted list of nodes that `me` may exclude by forcing a layout. The list is empty if the live members
 /// can decide on a layout in the usual way.
@@ -53,5 +54,7 @@ pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &Cluste
     let stays = |member: &&Member| !gone.contains(&member.node) && !layout.is_lost(member.node);
     let members = basis(gone, me, history)?.members().iter().filter(stays).cloned().collect();
     let next = layout.next(layout.n, members, [layout.lost(), gone].concat()).ok()?;
-    history.forced(next, me).filter(|forced| Placement::during(forced, Some(placement)).is_some())
+    history
+        .forced(trades::pinned(next, placement, |node| node == me || view.usable(node)), me)
+        .filter(|forced| Placement::during(forced, Some(placement)).is_some())
 }

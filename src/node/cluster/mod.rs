@@ -58,6 +58,7 @@ use crate::quorum::ballot::{Ask, Ballot};
 use crate::ring::history::History;
 use crate::ring::layout::{Founding, Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
+use crate::ring::trades;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
@@ -679,9 +680,15 @@ impl Cluster {
             wanted => wanted,
         };
         let unfinished = self.unfinished.round(me, placement.layout(), &self.notes.vote, &self.view);
-        wanted.or(unfinished).map_or_else(Messages::new, |next| {
-            self.proposer.propose(me, identity.generation, placement.layout(), next)
-        })
+        let (life, current) = (identity.generation, placement.layout());
+        let usable = |node| node == me || self.view.usable(node);
+        match (wanted, unfinished) {
+            (Some(next), _) => {
+                self.proposer.propose(me, life, current, || trades::pinned(next, placement, usable))
+            }
+            (None, Some(next)) => self.proposer.propose(me, life, current, || next),
+            (None, None) => Messages::new(),
+        }
     }
 
     /// Returns whether this node is eligible to vote on the next layout.
@@ -727,6 +734,8 @@ impl Cluster {
                 let (decided, messages) =
                     self.proposer.on_reply(from, placement.layout(), (next, ballot, reply), rng);
                 env.out.facts.extend(decided.is_some().then_some(Fact::LayoutDecided));
+                let has_pins = decided.as_ref().is_some_and(|layout| !layout.pins.all().is_empty());
+                env.out.facts.extend(has_pins.then_some(Fact::SlotsPinned));
                 Ok((decided.and_then(|layout| placement.history().followed_by(layout)), messages))
             }
         }

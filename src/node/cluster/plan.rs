@@ -369,6 +369,13 @@ fn given_up(
     placement.history().nodes().into_iter().filter(is_given_up).collect()
 }
 
+/// Returns whether a node is fetching data that it should already have: it reports a transfer, although it has gained
+/// no slot or has received all that it has gained.
+pub fn is_restoring(node: NodeId, placement: &Placement, view: &ClusterView) -> bool {
+    let standing = view.standing(node);
+    standing.transfer.is_some() && (placement.slots_to_fetch(node) == 0 || standing.whole == placement.id())
+}
+
 /// Returns the nodes that may lack writes that they have acknowledged: those whose data has been abandoned, and those
 /// that are repairing a lost or damaged disk.
 pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
@@ -377,7 +384,7 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
             return false;
         };
         match member.birth == card.birth {
-            true => standing.transfer.is_some() && placement.slots_to_fetch(card.node) == 0,
+            true => is_restoring(card.node, placement, view),
             // The node has lost its disk, whether or not it also gains slots.
             false => standing.transfer.is_some() || standing.whole.version == 0,
         }

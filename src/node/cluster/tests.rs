@@ -255,3 +255,22 @@ fn a_first_seed_that_has_lost_its_layouts_waits_for_the_members_that_it_knows() 
     bench.pass(LAYOUT_AWAITED);
     assert!(found(&mut restarted, &mut bench).is_some());
 }
+
+#[test]
+fn a_member_that_reports_a_transfer_after_fetching_its_new_slots_is_incomplete() {
+    let mut bench = Bench::new(1);
+    let mut cluster = founder(&mut bench, 1);
+    let birth = cluster.view().members()[0].0.birth;
+    let members =
+        |count| (1..=count).map(|node| Member::new(NodeId(node), card(node).site, 1, birth)).collect();
+    let first = Layout::new(1, 3, members(4)).expect("a valid layout");
+    let next = first.next(3, members(3), Vec::new()).expect("a valid layout");
+    let stages = [first.id(), next.id()];
+    adopt(&mut cluster, &mut bench, &History::from(first).followed_by(next).expect("two layouts"));
+    let incomplete = stages.map(|whole| {
+        let standing = Standing { whole, transfer: Some(Default::default()), ..Standing::default() };
+        cluster.publish(standing, &bench.shared.config);
+        plan::incomplete(cluster.placement().expect("the node is a member"), cluster.view()).len()
+    });
+    assert_eq!(incomplete, [0, 1]);
+}

@@ -20,10 +20,9 @@ use crate::base::time::{Duration, Instant};
 use crate::disk::Disk;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::message::{LEAVERS_SINCE, Message};
+use crate::node::message::Message;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
-use crate::node::wire::Sender;
 use crate::ring::history::History;
 use crate::ring::placement::Placement;
 
@@ -86,13 +85,13 @@ impl Leavers {
 
     /// Tells a node that is fetching data which leavers to wait for. A responsive leaver without any known hints is
     /// omitted: it may be stopped before the recipient has ever heard from it.
-    pub fn tell(&self, to: Sender, ctx: &mut Context) {
+    pub fn tell(&self, to: NodeId, ctx: &mut Context) {
         let is_pending = |node| !ctx.view.usable(node) || ctx.view.keepers().includes(node);
         let awaited = self.nodes.iter().filter(|&(&node, leaver)| leaver.has_hints && is_pending(node));
         let awaited: Vec<_> =
             awaited.map(|(&node, leaver)| (node, leaver.silence(ctx.now.mono))).take(MEMBERS_MAX).collect();
-        if !awaited.is_empty() && to.version >= LEAVERS_SINCE {
-            ctx.send(to.node, Message::Leavers(awaited));
+        if !awaited.is_empty() {
+            ctx.send(to, Message::Leavers(awaited));
         }
     }
 
@@ -139,7 +138,6 @@ impl Leavers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::Generation;
     use crate::node::testing::{Bench, ME};
 
     #[test]
@@ -182,15 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn the_list_goes_only_to_a_build_that_can_read_it() {
+    fn the_list_says_how_long_each_leaver_has_been_silent() {
         let mut bench = Bench::new(3);
-        let (leavers, layout) = (inherited(&mut bench), bench.placement.id());
+        let leavers = inherited(&mut bench);
         bench.pass(Duration::from_secs(5));
-        for (node, version) in [(NodeId(2), LEAVERS_SINCE - 1), (NodeId(3), LEAVERS_SINCE)] {
-            bench.act(|_, ctx| {
-                leavers.tell(Sender { node, generation: Generation::nth(1), layout, version }, ctx);
-            });
-        }
+        bench.act(|_, ctx| leavers.tell(NodeId(3), ctx));
         assert_eq!(
             bench.sent(),
             [(NodeId(3), Message::Leavers([(LEAVER, Duration::from_secs(3_595))].into()))]

@@ -248,7 +248,7 @@ impl Repair {
             }
             Action::Supply { pass, part, wanted } => {
                 if let Some(page) = self.supply((from, pass), part, wanted, shared, replica, ctx) {
-                    self.sweep.leavers.tell(sender, ctx);
+                    self.sweep.leavers.tell(sender.node, ctx);
                     self.sent_pages.send(from, tag, page, replica, ctx);
                 }
             }

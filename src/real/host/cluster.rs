@@ -16,6 +16,7 @@ use crate::node::look::Look;
 use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
+use crate::ring::trades;
 
 /// A query or change request that an operator sends to the cluster through any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,8 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     if is_order || !orders.gone.is_empty() {
         orders::check_authority(&orders, look, placement, &status)?;
     }
-    let after = Placement::of(&orders::outcome(&orders, look, &status)?);
+    let next = orders::outcome(&orders, look, &status)?;
+    let after = Placement::of(&trades::pinned(next, placement, |node| look.is_usable(node)));
     if is_order && *changes == [Change::Abort { is_forced: false }] {
         orders::check_abort(&orders, placement)?;
     }

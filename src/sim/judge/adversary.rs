@@ -109,7 +109,7 @@ fn running(world: &World) -> impl Iterator<Item = (usize, &Core)> {
     world.hosts().iter().enumerate().filter_map(|(number, host)| Some((number, host.node.as_ref()?)))
 }
 
-/// Returns the hosts of a key's replicas in ring order, according to the first node that knows the layout.
+/// Returns the hosts of a key's replicas in layout order, according to the first node that knows the layout.
 fn replicas(world: &World, key: &[u8]) -> Vec<usize> {
     let found = running(world).map(|(_, node)| node.replicas(key)).find(|replicas| !replicas.is_empty());
     let numbers = found.unwrap_or_default().iter().filter_map(|&id| host_of(id));

@@ -51,12 +51,12 @@ pub trait Inspect {
         self.node().look().placement()
     }
 
-    /// Returns a key's replicas, in ring order. The slice is empty while the cluster is forming.
+    /// Returns a key's replicas, in layout order. The slice is empty while the cluster is forming.
     fn replicas(&self, key: &[u8]) -> &[NodeId] {
         self.node().look().replicas(key)
     }
 
-    /// Returns a slot's replicas, in ring order. The slice is empty while the cluster is forming.
+    /// Returns a slot's replicas, in layout order. The slice is empty while the cluster is forming.
     fn replicas_of(&self, slot: Slot) -> &[NodeId] {
         self.node().look().replicas_of(slot)
     }

@@ -52,7 +52,11 @@ impl OwnWrites {
         let OwnWrites { has_crashed, keys, .. } = core::mem::take(self);
         let Some(node) = node.filter(|node| node.has_lost_nothing()) else { return };
         (self.series, self.keys) = (Some(node.node.series()), keys);
-        self.keys.retain(|_, it| it.fetched.is_some() && !has_crashed);
+        // A clean stop leaves the doubts from an earlier crash in place. After a new crash, the judge starts afresh.
+        match has_crashed {
+            true => self.keys.clear(),
+            false => self.keys.retain(|_, earlier| earlier.fetched.is_some()),
+        }
         let is_own =
             |Dot { actor, .. }: &Dot| actor.node == node.node.id() && !actor.is_spare() && !actor.is_guest();
         for write in node.world.history().iter().rev().take(FOLLOWED).filter(|it| !it.is_strong) {

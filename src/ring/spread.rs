@@ -1,0 +1,69 @@
+//! [`Spread`]: the rule that the replicas of a slot are on distinct hosts and in as many zones as possible.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use crate::base::limits::PerReplica;
+use crate::base::site::Site;
+
+/// The failure domains of a layout. A member is identified by its index in the layout.
+#[derive(PartialEq, Eq)]
+pub struct Spread {
+    /// For each member, the first member in the same zone.
+    zones: Vec<u32>,
+    /// For each member, the first member on the same host.
+    hosts: Vec<u32>,
+    /// The number of replicas of a slot.
+    width: usize,
+    /// The number of zones that the replicas of a slot span.
+    span: usize,
+}
+
+impl Spread {
+    pub fn new<'a>(sites: impl Iterator<Item = &'a Site>, width: usize) -> Spread {
+        let (mut in_zone, mut on_host) = (BTreeMap::new(), BTreeMap::new());
+        let number = |(index, site): (u32, &'a Site)| {
+            let host = if site.host.is_some() { *on_host.entry(site).or_insert(index) } else { index };
+            (*in_zone.entry(&site.zone).or_insert(index), host)
+        };
+        let (zones, hosts) = (0..).zip(sites).map(number).unzip();
+        Spread { zones, hosts, width, span: width.min(in_zone.len()) }
+    }
+
+    /// Returns whether `members` may be the replicas of a slot.
+    pub fn allows(&self, members: &[u32]) -> bool {
+        let distinct = |domains| {
+            (0..members.len()).filter(|&at| !is_represented(members[at], &members[..at], domains)).count()
+        };
+        members.len() == self.width
+            && members.iter().all(|&member| (member as usize) < self.hosts.len())
+            && distinct(&self.hosts) == self.width
+            && distinct(&self.zones) == self.span
+    }
+
+    /// Returns the first members of `walk` that may be the replicas of a slot. Members in distinct zones come first.
+    pub fn choose(&self, walk: impl Iterator<Item = u32>) -> PerReplica<u32> {
+        let (mut chosen, mut sharing) = (PerReplica::new(), PerReplica::new());
+        for member in walk {
+            if chosen.len() == self.span && chosen.len() + sharing.len() >= self.width {
+                break;
+            }
+            if is_represented(member, &chosen, &self.hosts) || is_represented(member, &sharing, &self.hosts) {
+                continue;
+            }
+            if !is_represented(member, &chosen, &self.zones) {
+                chosen.push(member);
+            } else if sharing.len() < self.width {
+                sharing.push(member);
+            }
+        }
+        assert_eq!(chosen.len(), self.span, "the walk should find a member in each required zone");
+        chosen.extend(sharing.into_iter().take(self.width - self.span));
+        chosen
+    }
+}
+
+/// Returns whether one of the `others` is in the same failure domain as `member`.
+fn is_represented(member: u32, others: &[u32], domains: &[u32]) -> bool {
+    others.iter().any(|&other| domains[other as usize] == domains[member as usize])
+}
