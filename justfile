@@ -109,6 +109,10 @@ bench-lifecycle part *numbers:
     cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/lifecycle.py {{part}} {{numbers}}
 
+# Compare the slots that random layout changes move with the fewest possible.
+bench-placement:
+    cargo test --release --test node pins::survey -- --ignored --nocapture
+
 # `ten` is the length of the history in which ten clients share one key. At 10000, todc-utils needs minutes.
 # Compare the linearizability checker with the todc-utils crate. Runs alternate between the two checkers.
 bench-lin rounds="3" ten="1000":

@@ -95,10 +95,12 @@ def result(process):
 
 
 def p99(seconds):
-    values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
+    def summary(kind):
+        values = sorted(second["latency_ns"][kind]["p99"] / 1e6 for second in seconds)
+        return f"{kind}s: median {values[len(values) // 2]:.1f} ms, worst {values[-1]:.1f} ms"
+
     errors = dict(sum((Counter(second["errors"]) for second in seconds), Counter())) or "no"
-    median = values[len(values) // 2]
-    return f"read p99 per 1 s interval: median {median:.1f} ms, worst {values[-1]:.1f} ms, {errors} errors"
+    return f"p99 per 1 s interval: {summary('read')}; {summary('write')}; {errors} errors"
 
 
 def restart(keys=1_000_000):

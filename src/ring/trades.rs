@@ -34,14 +34,12 @@ const CYCLE_MEMBERS_MAX: usize = 64;
 /// Chooses the pins of `next`, a valid layout that is about to follow those of `placement`.
 pub fn pinned(mut next: Layout, placement: &Placement, usable: impl Fn(NodeId) -> bool) -> Layout {
     next.pins = Pins::default();
-    // Version 25 cannot read pins, so this version only maintains those that a later version has introduced.
-    if placement.history().layouts().iter().all(|layout| layout.pins.all().is_empty()) {
-        return next;
-    }
     let inherited = placement.history().layouts().iter().rev().find_map(|earlier| inherited(earlier, &next));
     next.pins = inherited.unwrap_or_else(|| {
         // A change waits for each member that gains or loses a slot, so a needless move could stall it.
-        let slack_percent = if next.nodes().all(usable) { SLACK_PERCENT } else { 0 };
+        // The copies of a dead member that leaves must not wait for such moves either.
+        let slack_percent =
+            if placement.layout().nodes().chain(next.nodes()).all(usable) { SLACK_PERCENT } else { 0 };
         // The replicas under any later layout may not have received the data yet.
         let mut market = Market::new(placement.oldest(), &Owners::of(&next), slack_percent);
         market.trade();

@@ -93,12 +93,18 @@ def roll(old, new, nodes, joiners):
                 check("a join during the " + name, nodes, writers)
         replace(nodes[-1], program, "terminate", nodes, writers[0])
         check(f"end of the {name}", nodes, writers)
+        # The rollback has to cope with the slots that the new version pins here.
+        nodes[1].settings["zone"] = {"upgrade": "b", "rollback": "a"}[name]
+        replace(nodes[1], program, "terminate", nodes, writers[0])
+        if name == "upgrade":
+            until("pinned slots", lambda: any(node.fact("slots_pinned") for node in nodes))
+        check(f"a change of zone after the {name}", nodes, writers)
 
 
 if len(sys.argv) != 3:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:
-    everyone = [Node(folder, number, limits_hints_bytes_max=20_000) for number in range(5)]
+    everyone = [Node(folder, number, zone=zone, limits_hints_bytes_max=20_000) for number, zone in enumerate("aabcc")]
     try:
         roll(sys.argv[1], sys.argv[2], everyone[:3], everyone[3:])
     finally:

@@ -184,13 +184,13 @@ pub fn next(
     if !is_ordered && role != Role::Leads {
         return None;
     }
-    let mut members = current.members().to_vec();
-    members.retain(|member| !leaves(member.node));
+    let mut members = Vec::from_iter(current.members().iter().filter(|it| !leaves(it.node)).cloned());
     let known = view.members();
     for (card, _) in &known {
         let standing = view.standing(card.node);
         let is_outdated = standing.has_old_data && placement.member(card.node).is_none();
-        if !is_ready(card.node) || is_outdated || leaves(card.node) {
+        // A member that this loop has just replaced may still seem ready, and would then replace its successor.
+        if !is_ready(card.node) || is_outdated || leaves(card.node) || lost.contains(&card.node) {
             continue;
         }
         let is_ordered = orders.contains_key(&card.node);

@@ -274,3 +274,21 @@ fn a_member_that_reports_a_transfer_after_fetching_its_new_slots_is_incomplete()
     });
     assert_eq!(incomplete, [0, 1]);
 }
+
+#[test]
+fn a_new_node_replaces_a_member_that_is_not_yet_suspected_whatever_their_ids() {
+    for (old, new) in [(2, 3), (3, 2)] {
+        let mut bench = Bench::new(1);
+        let mut cluster = founder(&mut bench, 1);
+        let members = [1, old].map(|node| Member::new(NodeId(node), card(node).site, 1, node));
+        let history = History::from(Layout::new(1, 3, members.into()).expect("a valid layout"));
+        adopt(&mut cluster, &mut bench, &history);
+        meet(&mut cluster, &mut bench, old, history.id());
+        hear(&mut cluster, &mut bench, Card { address: card(old).address, ..card(new) }, 1, history.id());
+        let placement = cluster.placement().expect("the node is a member");
+        let next =
+            plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false);
+        let next = next.expect("a replacement is due").expect("a valid layout");
+        assert!(next.nodes().eq([1, new].map(NodeId)) && next.lost() == [NodeId(old)], "{next:?}");
+    }
+}

@@ -179,7 +179,7 @@ impl Repair {
     /// differ, and a comparison would only send the same data a second time. During the removal of tombstones, it would
     /// exchange the tombstones that some replicas have not removed yet.
     fn compares_trees(&self, replica: &Replica, ctx: &Context) -> bool {
-        let is_copying = self.rebuild.is_copying() || replica.store.ingestion.is_pending();
+        let is_copying = self.rebuild.is_copying(replica, ctx) || replica.store.ingestion.is_pending();
         !replica.store.is_counting() && !is_copying && !self.sweep.is_removing(ctx)
     }
 

@@ -69,6 +69,8 @@ const REWRITTEN_MAX: u64 = 2;
 pub struct Rebuild {
     /// The rebuild in progress, or `None` if no data is missing.
     task: Option<RebuildTask>,
+    /// Whether a transfer has begun since the node started or last completed a rebuild.
+    has_begun: bool,
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
     /// The read errors that each source has reported during the rebuild of a lost disk.
@@ -86,6 +88,8 @@ struct RebuildTask {
     /// The ID of the newest layout in force and the version of the oldest. Together, they determine the replicas.
     layouts: (LayoutId, u32),
     why: Why,
+    /// Whether an earlier transfer under the same layouts has left slots incomplete.
+    is_retry: bool,
     /// Whether the transfer covers all of this node's slots, so that the node can adopt the floor of its sources.
     is_total: bool,
     transfer: Transfer,
@@ -129,6 +133,7 @@ impl Rebuild {
             // Each attempt puts load on a failing disk, so the pauses grow with the age of the errors.
             self.retry_at = ctx.now.mono + self.errors_age.divided(4);
         }
+        self.has_begun = true;
         let job = self.task.get_or_insert_with(|| {
             let is_missing = |slot| !replica.completeness.received().contains(slot);
             let is_wanted = |slot| match why {
@@ -138,7 +143,17 @@ impl Rebuild {
             let (transfer, (floors, postponed)) =
                 (Transfer::new(is_wanted, placement, ctx), Default::default());
             let is_total = why == Why::DiskLost || placement.history().layouts()[0].member(me).is_none();
-            RebuildTask { layouts, why, is_total, transfer, floors, postponed, checked: None, received: None }
+            RebuildTask {
+                layouts,
+                why,
+                is_retry,
+                is_total,
+                transfer,
+                floors,
+                postponed,
+                checked: None,
+                received: None,
+            }
         });
         job.transfer.throttle.adapt();
         let absent: Vec<NodeId> =
@@ -248,13 +263,14 @@ impl Rebuild {
         self.ask(replica, ctx);
     }
 
-    /// Returns whether a copy is delivering data, or is about to fill a lost disk. A transfer of gained slots may start
-    /// over in every round while a source is down, so it counts only once it has found data.
-    pub fn is_copying(&self) -> bool {
-        self.task.as_ref().is_some_and(|job| match job.why {
-            Why::DiskLost => job.transfer.may_copy(),
-            Why::SlotsGained => job.transfer.is_copying(),
-        })
+    /// Returns whether a copy is delivering data, or is about to. A transfer of gained slots may start over in every
+    /// round while a source is down, so a retry counts only once it has found data.
+    pub fn is_copying(&self, replica: &Replica, ctx: &Context) -> bool {
+        match &self.task {
+            Some(job) if job.is_retry && job.why == Why::SlotsGained => job.transfer.is_copying(),
+            Some(job) => job.transfer.may_copy(),
+            None => !self.has_begun && !replica.is_whole(ctx),
+        }
     }
 
     /// Returns the transfer's progress, or `None` if no data is missing.

@@ -152,8 +152,10 @@ impl Transfer {
                 .iter()
                 .copied()
                 .filter(|&node| node != me && !placement.history().disowns(node));
+            // A member that has just been replaced is lost, but may not be suspected yet.
+            let has_data = |node| !placement.gains(node, first) && !placement.layout().is_lost(node);
             let among = |is_able: &dyn Fn(NodeId) -> bool| {
-                let able = others.clone().filter(|&node| is_able(node) && !placement.gains(node, first));
+                let able = others.clone().filter(|&node| is_able(node) && has_data(node));
                 choose(able.map(|node| (node, ctx.view.standing(node).load.busy)).collect(), first)
             };
             // A new node may not have heard of a slot's sources yet. If the copy left the slot out, all of them would

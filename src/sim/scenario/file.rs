@@ -20,7 +20,10 @@ use crate::quorum::tally::Level;
 use crate::sim::world::addresses::Addressing;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\" or \"all\"")]
+#[serde(
+    untagged,
+    expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\", \"trial\" or \"all\""
+)]
 pub(super) enum Draw {
     Any(bool),
     Only(Family),
@@ -32,6 +35,7 @@ pub(super) enum Family {
     Siege,
     Lifecycle,
     Drill,
+    Trial,
     All,
 }
 

@@ -27,6 +27,7 @@ mod selective;
 mod siege;
 mod spares;
 mod storm;
+mod trial;
 pub mod variation;
 
 use std::string::String;
@@ -42,13 +43,16 @@ const SIEGE: &str = "siege";
 const LIFECYCLE: &str = "lifecycle";
 /// The value of `draw` that selects [drills](drill).
 const DRILL: &str = "drill";
+/// The value of `draw` that selects [trials](trial).
+const TRIAL: &str = "trial";
 
 /// The value of `draw` that lets the seed choose among all kinds of world.
 const ALL: &str = "all";
 
 /// Returns whether the scenario file enables `draw`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    let kinds = [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), DRILL.into(), ALL.into()];
+    let kinds =
+        [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), DRILL.into(), TRIAL.into(), ALL.into()];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
@@ -60,8 +64,8 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut draft = Draft::new(seed, given);
     let kind = if kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
     draft.check_thoroughly();
-    // A node that has moved stays out for a few seconds, which sieges and drills do not allow for.
-    cluster::draw_identities(&mut draft, kind != Some(SIEGE.into()) && kind != Some(DRILL.into()));
+    // A node that has moved stays out for a few seconds, which sieges, drills and trials do not allow for.
+    cluster::draw_identities(&mut draft, [SIEGE, DRILL, TRIAL].iter().all(|&name| kind != Some(name.into())));
     if kind == Some(SIEGE.into()) {
         return draw_siege(draft, has_clients);
     }
@@ -72,6 +76,9 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     if kind == Some(DRILL.into()) {
         drill::draw(&mut draft);
         return Ok(draft.text());
+    }
+    if kind == Some(TRIAL.into()) {
+        return trial::draw(&mut draft).map(|()| draft.text());
     }
     let is_storm = storm::is_storm(&draft);
     if is_storm {
@@ -109,9 +116,12 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
 
 fn choose_kind(draft: &Draft) -> Option<Value> {
     let is_free = !draft.made.values().any(|value| value.is_table() || value.is_array());
-    // The parts of a drill are tuned to each other, so the file's settings would defeat them.
+    // The parts of a drill or a trial are tuned to each other, so the file's settings would defeat them.
     if is_free && draws::percent(&mut draft.stream("draw", "drill", 0), 25) {
         return Some(DRILL.into());
+    }
+    if is_free && draws::percent(&mut draft.stream("draw", "trial", 0), 12) {
+        return Some(TRIAL.into());
     }
     match draft.stream("draw", "kind", 0).below(100) {
         0..30 => Some(LIFECYCLE.into()),
@@ -188,6 +198,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn every_seed_generates_a_valid_trial() {
+        for text in (0..100).map(|seed| drawn("draw = 'trial'", seed)) {
+            assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
+        }
+        assert!(draw("draw = 'trial'\n[cluster]\nnodes = 3", 1).is_err());
     }
 
     #[test]

@@ -166,6 +166,7 @@ impl Writes {
         let counting = counting(consistency);
         let tally = WriteTally::new(replicas, demands, counting, ctx.me(), Proof::Either);
         let is_new = !numbered.again;
+        ctx.out.facts.extend(numbered.again.then_some(Fact::RequestRepeated));
         let op = self.open(asker, route, request, consistency, numbered, Source::Hints, tally, replica, ctx);
         if is_new {
             self.remember_as_stand_in(op, replica, ctx);

@@ -75,6 +75,15 @@ impl Draft {
         span.unwrap_or_else(|| draw(&mut self.stream(table, key, 0)))
     }
 
+    /// Applies settings, given as TOML, unless the file or an earlier draw has already set them.
+    pub fn suggest(&mut self, settings: &str) {
+        for (table, entries) in &settings.parse::<Table>().expect("drawn settings are valid TOML") {
+            for (key, value) in entries.as_table().expect("each setting belongs to a table") {
+                self.set(table, key, |_| Some(value.clone()));
+            }
+        }
+    }
+
     /// Enables the checks that ordinary scenarios omit for the sake of speed, unless the file says otherwise.
     pub fn check_thoroughly(&mut self) {
         self.set("run", "rehearse", |_| Some("15%".into()));

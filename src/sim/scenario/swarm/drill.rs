@@ -22,7 +22,7 @@ use std::vec::Vec;
 use toml::Value;
 
 use self::handicaps::Handicap;
-use self::stage::{Stage, suggest};
+use self::stage::Stage;
 use self::themes::{THEMES, Theme};
 use self::workloads::Workload;
 use super::draft::Draft;
@@ -124,7 +124,7 @@ fn draw_settings(draft: &mut Draft) {
          exchange_every = '{exchange}ms'
          scrub_every = '1s'"
     );
-    suggest(draft, &settings);
+    draft.suggest(&settings);
     draft.set("cluster", "sloppy", |draws| Some(Value::Boolean(percent(draws, 50))));
     draft.set("run", "list_every", |draws| percent(draws, 20).then(|| "100ms".into()));
 }

@@ -2,8 +2,9 @@
 
 use std::format;
 use std::string::String;
+use std::vec::Vec;
 
-use super::stage::{FORMED, Stage, suggest};
+use super::stage::{FORMED, Stage, ZONES};
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{log, pick};
 
@@ -27,6 +28,12 @@ pub enum Handicap {
     RareExchange,
     EagerRepair,
     SlowTransfers,
+    /// Even a small transfer has many pages, and bypasses the log.
+    SmallBatches,
+    /// Some frames of transfers and repairs reach the wrong node.
+    Misrouting,
+    Zones,
+    SharedHosts,
     Sweeps,
     /// Not a handicap for the nodes, but a check that is too slow for every drill.
     Cleanup,
@@ -44,6 +51,17 @@ impl Handicap {
             Self::NoExchange => return fault("loss", "only = ['exchange'], share = '100%'"),
             Self::SlowTransfers => {
                 return fault("delay", "only = ['exchange'], by = { min = '30ms', max = '90ms' }");
+            }
+            Self::Misrouting => return fault("misrouting", "only = ['exchange'], share = '30%'"),
+            Self::SmallBatches => {
+                format!("limits = {{ refetch_entries = 2, ingested_bytes = {} }}", log(draws, 256, 4_095))
+            }
+            Self::Zones => {
+                format!("cluster.zones = {:?}", Vec::from_iter((0..stage.nodes).map(|_| pick(draws, &ZONES))))
+            }
+            Self::SharedHosts => {
+                let hosts = (0..stage.nodes).map(|node| format!("h{}", node % (stage.nodes / 2).max(3)));
+                format!("cluster.hosts = {:?}", Vec::from_iter(hosts))
             }
             Self::SlowDisks => format!("disk.sync = {{ min = '2ms', max = '{}ms' }}", log(draws, 16, 50)),
             Self::SmallTables => "storage = { memtable_bytes = 4096, cache_bytes = 0 }".into(),
@@ -70,7 +88,7 @@ impl Handicap {
                 )
             }
         };
-        suggest(draft, &settings);
+        draft.suggest(&settings);
         None
     }
 }

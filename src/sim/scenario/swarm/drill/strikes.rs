@@ -4,7 +4,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::stage::{FORMED, Stage};
+use super::stage::{FORMED, Stage, ZONES};
 use crate::base::rng::Stream;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
@@ -35,16 +35,24 @@ pub enum Strike {
     MissedWrites,
     LostReplies,
     LateFrames,
+    /// A node's copies spend seconds on their way, which is long enough for a sweep to overtake them.
+    Stragglers,
     Stall,
     Full,
     ReadErrors,
     Rot,
     Wipe,
+    Replace,
     Restore,
     /// The sole founder loses its disk while it is cut off, and starts a second cluster.
     Secession,
     /// A node joins, or changes its capacity.
     Move,
+    /// A node moves to another zone, which usually pins slots.
+    Rezone,
+    /// An operator changes the number of replicas.
+    Resize,
+    Abort,
     /// A running node is told to leave.
     Leave,
     /// A node is removed while it is down, and returns with its old data just before the end.
@@ -54,6 +62,10 @@ pub enum Strike {
 /// Returns the faults of all rounds as TOML, one per line.
 pub fn draw(draft: &mut Draft, stage: &Stage, strikes: [Strike; 2]) -> Vec<String> {
     let draws = &mut draft.stream("drill", "strikes", 0);
+    // A node on a shared host cannot change its zone.
+    let has_hosts = draft.get("cluster", "hosts").is_some();
+    let strikes =
+        strikes.map(|strike| if has_hosts && strike == Strike::Rezone { Strike::Move } else { strike });
     let latecomers = u64::from(strikes.contains(&Strike::Move) && stage.nodes > 3);
     let early = stage.nodes - latecomers;
     let founders =
@@ -130,6 +142,7 @@ impl Round<'_> {
             Strike::LateFrames => {
                 format!("reordering = {{ {lasting}, share = '20%', by = '{}ms' }}", log(draws, 32, 4_000))
             }
+            Strike::Stragglers => stragglers(&lasting, victim, draws),
             Strike::Stall => format!("stall = {{ {lasting}, {node} }}"),
             Strike::Full => {
                 let (free, visible) = (log(draws, 0, 8_000), percent(draws, 50));
@@ -149,7 +162,33 @@ impl Round<'_> {
             Strike::Secession => {
                 format!("partition = {{ {lasting}, groups = [['n1']] }}\nwipe = {{ {briefly}, node = 'n1' }}")
             }
-            Strike::Move => self.move_slots(&at, &briefly, draws),
+            Strike::Move
+            | Strike::Rezone
+            | Strike::Resize
+            | Strike::Abort
+            | Strike::Replace
+            | Strike::Leave
+            | Strike::Exile => self.change_layout(strike, start, &briefly, draws),
+        }
+    }
+
+    fn change_layout(&mut self, strike: Strike, start: u64, briefly: &str, draws: &mut Stream) -> String {
+        let (at, node) = (format!("at = '{start}ms'"), format!("node = '{}'", self.names[0]));
+        let configure =
+            |edit: String| format!("configure = {{ {at}, {node}, {edit} }}\nstop = {{ {briefly}, {node} }}");
+        let next = self.names.len() as u64 + 1;
+        match strike {
+            Strike::Move if next <= self.stage.nodes => {
+                self.names.insert(0, format!("n{next}"));
+                format!("restart = {{ {at}, node = 'n{next}' }}")
+            }
+            Strike::Move => configure(format!("capacity = {}", 1 + draws.below(4))),
+            Strike::Rezone => configure(format!("zone = '{}'", pick(draws, &ZONES))),
+            Strike::Resize => {
+                format!("replicas = {{ {at}, n = {} }}", self.stage.nodes.min(2 + draws.below(3)))
+            }
+            Strike::Abort => format!("abort = {{ {at}, {node} }}"),
+            Strike::Replace => format!("replace = {{ {briefly}, {node} }}"),
             Strike::Leave | Strike::Exile if self.has_removed => String::new(),
             Strike::Leave => {
                 self.has_removed = true;
@@ -161,16 +200,12 @@ impl Round<'_> {
                 let crash = format!("crash = {{ {at}, for = '{away}ms', {node}, on = 'now' }}");
                 format!("{crash}\nleave = {{ {at}, {node} }}")
             }
+            _ => unreachable!("the strike does not change the layout"),
         }
     }
+}
 
-    fn move_slots(&mut self, at: &str, briefly: &str, draws: &mut Stream) -> String {
-        let next = self.names.len() as u64 + 1;
-        if next <= self.stage.nodes {
-            self.names.insert(0, format!("n{next}"));
-            return format!("restart = {{ {at}, node = 'n{next}' }}");
-        }
-        let (node, capacity) = (format!("node = '{}'", self.names[0]), 1 + draws.below(4));
-        format!("configure = {{ {at}, {node}, capacity = {capacity} }}\nstop = {{ {briefly}, {node} }}")
-    }
+fn stragglers(lasting: &str, victim: &str, draws: &mut Stream) -> String {
+    let by = format!("by = {{ min = '500ms', max = '{}ms' }}", log(draws, 2_048, 6_000));
+    format!("delay = {{ {lasting}, from = ['{victim}'], only = {COPIES:?}, {by} }}")
 }

@@ -15,7 +15,7 @@ pub struct Theme {
     pub handicaps: &'static [Handicap],
 }
 
-pub const THEMES: [&Theme; 18] = [
+pub const THEMES: [&Theme; 24] = [
     &POWER_CUTS,
     &AMNESIA,
     &DUELS,
@@ -34,6 +34,12 @@ pub const THEMES: [&Theme; 18] = [
     &OUTAGES,
     &SUSPENSIONS,
     &CONFLICTS,
+    &PINS,
+    &OVERLAPS,
+    &INGESTIONS,
+    &STRAGGLERS,
+    &NEIGHBOURS,
+    &STALE_ADDRESSES,
 ];
 
 /// Nodes lose what they have not synced, after others may have seen it.
@@ -214,4 +220,64 @@ const CONFLICTS: Theme = Theme {
     first: &[MissedWrites, Rivalry, Split],
     second: &[Rest, LostReplies, LateFrames],
     handicaps: &[Sloppy, Distance, RareExchange],
+};
+
+/// Nodes change their zones, so later changes and faults meet pinned slots.
+const PINS: Theme = Theme {
+    nodes: &[5, 6, 7],
+    beat: (1_024, 2_000),
+    workloads: &[Cold, Plain, Registers, Deletes],
+    first: &[Rezone],
+    second: &[Rest, Split, Crash, Replace, Move, Leave, Resize],
+    handicaps: &[Zones, Sweeps, SlowTransfers],
+};
+
+/// One layout change begins before the previous one has ended.
+const OVERLAPS: Theme = Theme {
+    nodes: &[4, 5, 6],
+    beat: (512, 1_500),
+    workloads: &[Cold, Cold, Registers, Plain],
+    first: &[Move, Move, Resize],
+    second: &[Abort, Resize, Leave, Split],
+    handicaps: &[SlowTransfers, SmallBatches, RareExchange],
+};
+
+/// Writes and faults overtake the keys that a transfer has collected.
+const INGESTIONS: Theme = Theme {
+    nodes: &[4, 5],
+    beat: (1_024, 2_000),
+    workloads: &[Plain, Plain, Cold, Expiry],
+    first: &[Move, Wipe, Replace],
+    second: &[Rest, Rest, Crash, Rot, Full],
+    handicaps: &[SmallBatches, SlowDisks, Cleanup],
+};
+
+/// A write arrives after its coordinator has lost it, and after a sweep has covered it.
+const STRAGGLERS: Theme = Theme {
+    nodes: &[3, 4, 4],
+    beat: (4_096, 8_000),
+    workloads: &[Scripts, Scripts, Plain, Registers],
+    first: &[Stragglers],
+    second: &[Wipe, Wipe, Exile, Full],
+    handicaps: &[Sweeps, Strict],
+};
+
+/// Nodes that share a machine with a replica are asked to stand in.
+const NEIGHBOURS: Theme = Theme {
+    nodes: &[6, 8],
+    beat: (1_024, 2_000),
+    workloads: &[Plain, Overwrites],
+    first: &[Split, Rivalry],
+    second: &[Rest, Rest, Crash, Move],
+    handicaps: &[SharedHosts, Sloppy, FewReplicas],
+};
+
+/// A node that is rebuilding its data hears from the wrong replicas.
+const STALE_ADDRESSES: Theme = Theme {
+    nodes: &[4, 5],
+    beat: (2_048, 4_000),
+    workloads: &[Cold],
+    first: &[MissedWrites],
+    second: &[Wipe, Wipe, Rot, Move],
+    handicaps: &[Misrouting, Strict, NoHints, RareExchange],
 };

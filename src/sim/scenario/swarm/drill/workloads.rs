@@ -3,7 +3,7 @@
 use std::format;
 
 use super::scripts;
-use super::stage::{FORMED, Stage, suggest};
+use super::stage::{FORMED, Stage};
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{log, pick};
 
@@ -51,7 +51,7 @@ impl Workload {
         let mut habits = format!("keys = {keys}\nretry = {}", pick(draws, &[0, 3]));
         if self == Self::Sessions {
             habits.push_str("\nsessions = true\nr = 1\nw = 1");
-            suggest(draft, "expect.holds = ['read-your-writes', 'monotonic-reads']");
+            draft.suggest("expect.holds = ['read-your-writes', 'monotonic-reads']");
         }
         // Actions that consist of two requests cost twice as much.
         let actions = match self {
