@@ -94,13 +94,13 @@ def result(process):
     return json.loads(process.communicate()[0])
 
 
-def p99(seconds):
+def p99(seconds, interval=1):
     def summary(kind):
         values = sorted(second["latency_ns"][kind]["p99"] / 1e6 for second in seconds)
         return f"{kind}s: median {values[len(values) // 2]:.1f} ms, worst {values[-1]:.1f} ms"
 
     errors = dict(sum((Counter(second["errors"]) for second in seconds), Counter())) or "no"
-    return f"p99 per 1 s interval: {summary('read')}; {summary('write')}; {errors} errors"
+    return f"p99 per {interval} s interval: {summary('read')}; {summary('write')}; {errors} errors"
 
 
 def restart(keys=1_000_000):
@@ -135,11 +135,12 @@ def join(keys=300_000, value_bytes=1000):
     form(3)
     data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
     result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
-    load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
+    # One second has only 50 writes, which is too few for a p99.
+    load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "5s"]
     for number, has_clients in [(3, False), (4, True)]:
         time.sleep(15)  # lets compactions and the removal of moved data finish
         if has_clients:
-            print("before:", p99([result(bench(*load)) for _ in range(10)]))
+            print("before:", p99([result(bench(*load)) for _ in range(3)], 5))
         start(number)
         until(lambda: len(members(status(number))) == len(running), 0.01)
         during, began = [], time.monotonic()
@@ -150,8 +151,8 @@ def join(keys=300_000, value_bytes=1000):
         least = keys * (len("bench:000000000000") + value_bytes) * slots / 16384
         print(f"{least / 1e6:.0f} MB of keys and values in {seconds:.1f} s ({least / 1e6 / seconds:.0f} MB/s),",
               f"{received(number) / least:.2f} times as many bytes received;",
-              p99(during) if has_clients and during else "no clients", flush=True)
-    print("while the moved data is removed:", p99([result(bench(*load)) for _ in range(5)]))
+              p99(during, 5) if has_clients and during else "no clients", flush=True)
+    print("while the moved data is removed:", p99([result(bench(*load))], 5))
 
 
 def info(number, name):

@@ -99,7 +99,7 @@ impl Ours {
         };
         let (engine, _) = Engine::open(config, &mut disk).expect("it opens");
         let (inbox, outlet) = inbox::new();
-        let jobs = jobs::spawn(&disk, &inbox).expect("threads");
+        let jobs = jobs::spawn(&disk, &Default::default(), &inbox).expect("threads");
         let syncs = sync::spawn(disk.clone(), inbox).expect("a thread");
         let runtime = Builder::new_current_thread().enable_time().build().expect("a runtime");
         Ours { engine, disk, outlet, runtime, syncs, jobs, puts: 0, owed: Duration::ZERO, busy: 0 }

@@ -125,6 +125,9 @@ struct Backup {
     /// backup consists mostly of hard links.
     #[arg(value_name = "DIR")]
     target: PathBuf,
+    /// Copy damaged tables as they are, instead of failing. Use this if no other replica can repair them.
+    #[arg(long)]
+    salvage: bool,
     /// The node's host and client port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
     node: String,
@@ -147,6 +150,9 @@ struct Restore {
     /// Confirm that no other node has newer data. Required if the backup was taken while this node was alone.
     #[arg(long)]
     whole_cluster: bool,
+    /// Accept damaged tables. The node serves all keys that the damage does not affect.
+    #[arg(long)]
+    salvage: bool,
     #[command(flatten)]
     settings: Settings,
     /// Print a single JSON object instead of text.
@@ -215,13 +221,18 @@ pub fn main() -> ExitCode {
             };
             finish(tls.remote(&node).and_then(|node| top::run(&node, show)))
         }
-        Command::Backup(Backup { target, node, tls, json }) => {
-            print(tls.remote(&node).and_then(|node| backup::run(&node, &target, json)))
+        Command::Backup(Backup { target, salvage, node, tls, json }) => {
+            print(tls.remote(&node).and_then(|node| backup::run(&node, &target, salvage, json)))
         }
         Command::Restore(typed) => match typed.settings.load(config::read) {
-            Ok(config) => {
-                print(restore::run(&typed.backup, &config, typed.layout, typed.whole_cluster, typed.json))
-            }
+            Ok(config) => print(restore::run(
+                &typed.backup,
+                &config,
+                typed.layout,
+                typed.whole_cluster,
+                typed.salvage,
+                typed.json,
+            )),
             Err(report) => refuse(&report),
         },
         Command::Secret => secret(),

@@ -112,6 +112,11 @@ pub struct TransferProgress {
     pub seconds_left: Option<u32>,
 }
 
+impl TransferProgress {
+    /// What a node reports while it has a damaged table. No transfer has an estimate at 0%.
+    pub const DAMAGED: TransferProgress = TransferProgress { percent: 0, seconds_left: Some(0) };
+}
+
 /// A node's progress through its cluster's [sweeps](crate::node::repair::tombstones). Each field is a write series
 /// number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]

@@ -14,7 +14,7 @@ const TARGET: usize = 60;
 const BUSY: usize = 70;
 const FULL: usize = 80;
 /// The mean disk usage above which a cluster grows even if a member is down or data is moving.
-const URGENT: usize = 90;
+pub const URGENT: usize = 90;
 /// A cluster shrinks if the load on the remaining members would stay below this threshold.
 const IDLE: usize = 50;
 

@@ -313,7 +313,11 @@ impl ClusterView {
 
     /// Returns the generation of `node`, if known.
     pub fn generation(&self, node: NodeId) -> Option<Generation> {
-        self.members.get(node).map(|member| member.card.generation)
+        self.card(node).map(|card| card.generation)
+    }
+
+    pub fn card(&self, node: NodeId) -> Option<&Card> {
+        self.members.get(node).map(|member| &member.card)
     }
 
     /// Returns the build version that `node` is running, if known.

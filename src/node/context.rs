@@ -146,10 +146,11 @@ impl Context<'_> {
         self.responds(node) || self.usable(node) && !self.is_overdue(node) && !is_stopping()
     }
 
-    /// Returns whether `node` went silent and has not responded since. Requests with a single recipient avoid such
-    /// nodes.
+    /// Returns whether `node` went silent and has not responded since, or was last seen at this node's own address, as
+    /// the predecessor of a wiped node is. Requests with a single recipient avoid such nodes.
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
-        node != self.me() && self.responses.is_in_doubt(node, self.view.generation(node))
+        let is_displaced = || self.view.card(node).is_some_and(|card| card.address == self.config.address);
+        node != self.me() && (self.responses.is_in_doubt(node, self.view.generation(node)) || is_displaced())
     }
 
     /// Returns whether `node` is unlikely to respond in time. The configured timeout applies rather than a request's

@@ -11,7 +11,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::Broken;
 use crate::base::limits::PerReplica;
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
 use crate::member::keepers::MANY;
@@ -31,6 +31,10 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, ReadError, Suspect};
 
+/// A slow hand-off gets up to one request timeout for this many bytes, and at most `TIMEOUTS_MAX` of them.
+const BYTES_PER_TIMEOUT: usize = 1 << 10;
+const TIMEOUTS_MAX: usize = 16;
+
 /// The hints stored on this node's disk, along with the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
 pub struct Hints {
@@ -39,6 +43,8 @@ pub struct Hints {
     is_partial: bool,
     handoffs: BTreeMap<OpId, Handoff>,
     allowances: BTreeMap<NodeId, Allowance>,
+    /// How long the latest hand-off to each target took, or how long it was given before it timed out.
+    durations: BTreeMap<NodeId, Duration>,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
     swept: Option<(u32, u64)>,
 }
@@ -46,6 +52,7 @@ pub struct Hints {
 /// A hint that has been sent but not yet acknowledged.
 #[derive(Clone, Debug, Hash)]
 struct Handoff {
+    sent: Instant,
     deadline: Instant,
     /// The replica for which the hint is kept.
     target: NodeId,
@@ -67,6 +74,7 @@ impl Hints {
             is_partial: affects_hints(&store.engine.suspects(disk)),
             handoffs: BTreeMap::new(),
             allowances: BTreeMap::new(),
+            durations: BTreeMap::new(),
             swept: None,
         })
     }
@@ -296,6 +304,7 @@ impl Hints {
             }
         }
         self.allowances.retain(|&target, _| self.index.kept_for(target) > 0);
+        self.durations.retain(|&target, _| self.index.kept_for(target) > 0);
         let clients_suffer = ctx.clients.suffer();
         ctx.out.facts.extend((clients_suffer && self.index.is_moving()).then_some(Fact::HandoffSlowed));
         self.index.adapt(clients_suffer, ctx.config.limits.hints_in_flight);
@@ -353,7 +362,8 @@ impl Hints {
             if to[..] != [target] {
                 ctx.fact(Fact::HintRerouted);
             }
-            let deadline = ctx.now.mono + ctx.config.consistency.timeout;
+            let (sent, bytes) = (ctx.now.mono, key.len() + siblings.value_bytes());
+            let deadline = sent + self.patience(target, bytes, ctx);
             let op = ctx.begin_op(deadline);
             let is_withheld = replica.withholds(&key, &siblings);
             for &node in &to {
@@ -363,10 +373,17 @@ impl Hints {
                     false => ctx.send(node, store),
                 }
             }
-            let bytes = key.len() + siblings.value_bytes();
             in_flight += bytes;
-            self.handoffs.insert(op, Handoff { deadline, target, to, key, version, bytes });
+            self.handoffs.insert(op, Handoff { sent, deadline, target, to, key, version, bytes });
         }
+    }
+
+    /// Returns the timeout for a hand-off of `bytes`. If a link needed more than the request timeout for one value, a
+    /// fixed timeout would fill the link with copies for ever. A small hint is far more likely to be lost than slow.
+    fn patience(&self, target: NodeId, bytes: usize, ctx: &Context) -> Duration {
+        let (timeout, latest) = (ctx.config.consistency.timeout, self.durations.get(&target).copied());
+        let longest = timeout.saturating_mul(bytes.div_ceil(BYTES_PER_TIMEOUT).clamp(1, TIMEOUTS_MAX) as u64);
+        latest.unwrap_or_default().saturating_mul(2).clamp(timeout, longest)
     }
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
@@ -398,7 +415,8 @@ impl Hints {
         if ack.is_some() && !handoff.to.is_empty() {
             return;
         }
-        let Some(Handoff { deadline, target, key, version, bytes, .. }) = self.handoffs.remove(&op) else {
+        let Some(Handoff { sent, deadline, target, key, version, bytes, .. }) = self.handoffs.remove(&op)
+        else {
             return;
         };
         ctx.end_op(op, deadline);
@@ -406,12 +424,9 @@ impl Hints {
             ctx.fact(Fact::HandoffRefused);
             return self.index.failed(target, &key, version);
         }
-        let timeout = ctx.config.consistency.timeout;
-        self.allowances.entry(target).or_default().note(
-            bytes,
-            (ctx.now.mono + timeout).since(deadline),
-            timeout,
-        );
+        let took = ctx.now.mono.since(sent);
+        self.durations.insert(target, took);
+        self.allowances.entry(target).or_default().note(bytes, took, ctx.config.consistency.timeout);
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
         if !is_complete {
@@ -429,9 +444,10 @@ impl Hints {
 
     /// Times out a hand-off. The hint is resent in a later round.
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
-        if let Some(Handoff { target, key, version, .. }) = self.handoffs.remove(&op) {
+        if let Some(Handoff { sent, target, key, version, .. }) = self.handoffs.remove(&op) {
             ctx.fact(Fact::HandoffExpired);
             self.allowances.remove(&target);
+            self.durations.insert(target, ctx.now.mono.since(sent));
             self.index.failed(target, &key, version);
         }
     }

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Instant;
 use crate::disk::DiskError;
-use crate::member::gossip::Standing;
+use crate::member::gossip::{Standing, TransferProgress};
 use crate::node::cluster::decide::Messages;
 use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::cluster::{Adopted, Cluster};
@@ -65,7 +65,8 @@ pub fn adopt(
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
         Adopted::Unsaved => {
-            if before.is_some_and(|before| history.id().is_newer_than(before.id())) {
+            // The end of a change keeps the layout's ID, but outdates this node's ballots all the same.
+            if before.is_some_and(|it| history.id() == it.id() || history.id().is_newer_than(it.id())) {
                 // The node tries again in every gossip round, as long as another node has the layout.
                 at.coordinator.outdated_until = env.now.mono + shared.config.suspect_after;
             }
@@ -230,7 +231,10 @@ pub fn look_after(
             && store.exact_forest().is_none_or(|forest| forest.slots().next().is_some()),
         sweep: at.repair.sweep.progress(),
         stored_kib: store.engine.size() >> 10,
-        transfer: transfer.or((is_rebuilding || store.engine.is_damaged()).then(Default::default)),
+        transfer: match store.engine.is_damaged() {
+            true => Some(TransferProgress::DAMAGED),
+            false => transfer.or(is_rebuilding.then(Default::default)),
+        },
         pace: at.repair.rebuild.pace,
         ..before
     };

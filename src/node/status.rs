@@ -157,7 +157,9 @@ impl Look<'_> {
             layout: cluster.layout().version,
             members: members
                 .filter(|member| {
-                    member.slots.is_some() || member.is_awaited || member.state == Reachability::Up
+                    member.slots.is_some()
+                        || member.is_awaited
+                        || member.state == Reachability::Up && !self.is_replaced(member)
                 })
                 .collect(),
             slots_short,
@@ -172,6 +174,18 @@ impl Look<'_> {
             scaling_pause: cluster.scaling.pause_left(),
             sweep_wait: at.repair.sweep.wait(),
         }
+    }
+
+    /// Returns whether a member has taken the place and the address of `old`, which may not be suspected yet.
+    fn is_replaced(self, old: &MemberStatus) -> bool {
+        let layout = self.placement().map(Placement::layout).filter(|layout| layout.is_lost(old.node));
+        layout.is_some_and(|it| {
+            self.cluster
+                .view()
+                .members()
+                .iter()
+                .any(|(new, _)| new.address == old.address && it.member(new.node).is_some())
+        })
     }
 
     /// Returns the number of slots each member holds under the newest layout, and [`Status::slots_short`].
@@ -318,6 +332,11 @@ impl Look<'_> {
     pub fn abort(self) -> Option<Orders> {
         let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));
         (!orders.is_empty()).then_some(orders)
+    }
+
+    /// See [`plan::pinned`].
+    pub fn pinned(self, next: Layout, placement: &Placement) -> Layout {
+        plan::pinned(next, self.shared.identity.node, placement, self.cluster.view())
     }
 
     /// Returns the layout that an operator's orders would produce, or `None` if they would currently have no effect.

@@ -100,9 +100,16 @@ impl History {
     }
 
     /// Returns whether the remaining room is reserved for changes that abandon a node's data. A forced layout may have
-    /// used up the ordinary share, so less is reserved after it.
+    /// used up the ordinary share, so less is reserved after it. One layout that only lists a new disk is free, because
+    /// it must not keep an operator from aborting the change.
     pub fn is_crowded(&self) -> bool {
-        self.0.len() >= if self.is_forced() { LIVE_MAX - 1 } else { ORDINARY_MAX }
+        let lists_disk = |(one, next): (&Layout, &Layout)| {
+            let ageless = |member: &Member| Member { birth: 0, ..member.clone() };
+            let (before, after) = (one.members(), next.members());
+            one.n == next.n && before != after && before.iter().map(ageless).eq(after.iter().map(ageless))
+        };
+        let free = usize::from(self.0.iter().zip(self.0.iter().skip(1)).any(lists_disk));
+        self.0.len() >= if self.is_forced() { LIVE_MAX - 1 } else { ORDINARY_MAX + free }
     }
 
     /// Returns whether to ignore the data that `node` holds under an older layout. A node that was forcibly removed may
@@ -191,6 +198,16 @@ mod tests {
         assert!(!History([layout(3, 3), layout(3, 3)].into()).is_valid());
         assert_eq!(history(1..=6).followed_by(layout(7, 3)), None);
         assert_eq!(history(2..=2).followed_by(layout(3, 3)), Some(history(2..=3)));
+    }
+
+    #[test]
+    fn a_layout_that_only_lists_new_disks_leaves_room_for_an_abort() {
+        let second = layout(2, 3);
+        let reborn = second.members().iter().map(|member| Member { birth: 99, ..member.clone() });
+        let third = Layout::new(3, 3, reborn.collect()).expect("valid");
+        let listed = history(1..=2).followed_by(third).expect("there is room");
+        assert!(history(1..=3).is_crowded() && !listed.is_crowded());
+        assert!(listed.followed_by(layout(4, 3)).expect("there is room").is_crowded());
     }
 
     #[test]

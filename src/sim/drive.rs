@@ -9,6 +9,7 @@
 //! - [`twin`] runs two worlds in lockstep to verify determinism; [`difference`] finds the first field in which they
 //!   differ.
 
+pub mod casualty;
 pub mod cleanup;
 pub mod conclude;
 pub mod difference;

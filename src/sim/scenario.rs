@@ -104,6 +104,8 @@ pub struct Scenario {
     pub duration: Duration,
     /// The maximum time that the cluster may take to recover after the clients have stopped and all faults have ended.
     pub settle: Duration,
+    /// The hosts that die for good when the faults end.
+    pub casualties: Vec<usize>,
     /// The maximum number of events in a run.
     pub events_max: u64,
     pub heal: HealPlan,

@@ -121,6 +121,7 @@ pub struct World {
     trace: Trace,
     /// Whether the clients have stopped and all faults have ended.
     calm: bool,
+    casualties: Vec<usize>,
     /// Whether clients have been added after the calm began.
     has_new_clients: bool,
     scratch: Scratch,
@@ -242,6 +243,7 @@ impl World {
             observations: Vec::new(),
             trace: Trace::default(),
             calm: false,
+            casualties: Vec::new(),
             has_new_clients: false,
             scratch: Scratch::default(),
             scenario,
@@ -359,6 +361,16 @@ impl World {
         host_of(node).and_then(|host| self.hosts.get(host)).is_some_and(|host| node != host.id())
     }
 
+    /// Returns whether any host has died for good.
+    pub fn has_casualties(&self) -> bool {
+        !self.casualties.is_empty()
+    }
+
+    /// Returns whether `node` will never run again.
+    pub fn is_gone(&self, node: NodeId) -> bool {
+        self.is_replaced(node) || host_of(node).is_some_and(|host| self.casualties.contains(&host))
+    }
+
     /// Returns a mutable reference to a host, so that tests can tamper with it.
     pub fn host_mut(&mut self, node: usize) -> &mut Host {
         &mut self.hosts[node]
@@ -450,7 +462,7 @@ impl World {
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
             swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
-            lister, addresses, scratch: _, has_new_clients: _,
+            casualties, lister, addresses, scratch: _, has_new_clients: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts
@@ -458,7 +470,7 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 24] = [
+        let named: [(&str, &dyn Part); 25] = [
             ("network", network),
             ("addresses", addresses),
             ("timing", timing),
@@ -478,6 +490,7 @@ impl World {
             ("now", now),
             ("events", events),
             ("calm", calm),
+            ("casualties", casualties),
             ("trace", trace),
             ("faults", faults),
             ("drawn", drawn),

@@ -171,8 +171,8 @@ pub struct Engine {
     scrubs_until: u64,
     /// The number of calls to [`Engine::scrub`] for which the active log has held writes.
     log_age: u32,
-    /// The file number of the last table in which a scrub found a damaged filter. A compaction rewrites the table.
-    unfiltered: Option<u64>,
+    /// The file number of the last table in which a scrub found a flaw that a compaction can fix by rewriting it.
+    flawed: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: BTreeSet<BlockId>,
     /// The damaged tables, each with the keys whose state is unknown because of the damage. The field is `None` if the
@@ -243,7 +243,7 @@ impl Engine {
             scrubbed,
             scrubs_until: next_file,
             log_age: 0,
-            unfiltered: None,
+            flawed: None,
             damaged,
             suspects: None,
             unrecorded: Vec::new(),

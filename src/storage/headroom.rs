@@ -14,6 +14,8 @@ pub struct Headroom {
     /// Whether the next measurement may date from a time when the reserve was released.
     pub may_include_reserve: bool,
     pub is_short: bool,
+    /// Whether a job has run out of space since compactions last caught up.
+    pub has_failed_job: bool,
 }
 
 impl Headroom {

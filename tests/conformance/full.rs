@@ -5,7 +5,7 @@
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
-use kvsim::storage::WriteError;
+use kvsim::storage::{Config, WriteError};
 
 use crate::driver::{Store, small};
 use crate::history::History;
@@ -246,4 +246,22 @@ fn a_store_opens_although_an_unfinished_job_has_used_up_the_reserved_space() {
     disk.remove(FileName::new(FileKind::Reserve, 0)).expect("the reserve exists");
     assert!(disk.append(FileName::new(FileKind::Table, 900), &[7; 5_000]).is_err());
     history.recovered(&mut Store::must_open(small(), disk));
+}
+
+#[test]
+fn an_overgrown_level_0_is_compacted_although_the_disk_cannot_hold_a_second_copy() {
+    let mut store = Store::must_open(Config { level0_tables: 16, ..small() }, SimDisk::new());
+    let mut draws = Stream::new(1, "test.values", 0);
+    while store.files(FileKind::Table) < 14 {
+        let key = format!("key-{}", draws.below(1_000_000));
+        store.put(&key, Some(&format!("{:x}{:x}", draws.next(), draws.next())));
+        store.pump().expect("the disk works");
+    }
+    let mut store = Store::must_open(Config { reserve_bytes: 0, ..small() }, store.disk);
+    store.disk.set_capacity(Some(store.disk.used() * 17 / 10));
+    for _ in 0..20 {
+        store.pump().expect("a full disk must not poison the engine");
+        store.engine.restore_reserve(&mut store.disk);
+    }
+    assert!(store.engine.statistics().levels[0].tables < 2);
 }

@@ -98,3 +98,17 @@ fn a_sole_member_can_give_up_a_node_that_dies_while_leaving() {
     table.advance(A_WHILE);
     assert_eq!(table.members(1), Some(vec![1]));
 }
+
+#[test]
+fn a_forced_removal_does_not_undo_an_abort_through_another_member() {
+    let mut table = cluster();
+    table.slow_disks.insert(4);
+    commit(&mut table, &[(4, Order::Join), (3, Order::ForceLeave)]);
+    table.advance(A_WHILE);
+    let abort = table.nodes[&2].look().abort().expect("a change is in progress");
+    table.step(2, Input::Order(abort));
+    table.advance(A_WHILE);
+    table.release_syncs(4, Ok(()));
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+}

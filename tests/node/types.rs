@@ -322,6 +322,24 @@ fn a_stale_coordinator_does_not_report_the_type_of_a_deleted_value() {
 }
 
 #[test]
+fn a_coordinator_that_awaits_hints_counts_a_deleted_key_correctly() {
+    let mut table = Table::with(4, |config| config.exchange_every = Duration::from_secs(3600));
+    let (replicas, others) = table.replicas("k");
+    table.partition(&[replicas[2]]);
+    table.advance(Duration::from_secs(10));
+    result(table.put(replicas[0], "k", "v"));
+    table.advance(Duration::from_secs(2));
+    // The replica hears of the hint from the other replicas, but cannot receive it.
+    table.heal();
+    table.cut.extend([(others[0], replicas[2]), (replicas[2], others[0])]);
+    table.advance(Duration::from_secs(1));
+    assert!(table.peek(replicas[2], "k").is_empty());
+    let tag = table.ask(replicas[2], delete("k", None));
+    table.advance(Duration::from_secs(2));
+    assert_eq!(result(table.replies.remove(&tag)), 1);
+}
+
+#[test]
 fn with_a_strict_quorum_a_stale_coordinator_replies_like_any_other() {
     for (request, expected) in [(add("k", "a"), 0), (delete("k", None), 1)] {
         assert_eq!(result(through_a_stale_replica(&[], add("k", "a"), strict(request)).1), expected);

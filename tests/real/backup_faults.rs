@@ -215,3 +215,32 @@ fn a_node_cannot_make_a_backup_write_outside_its_directory() {
         );
     }
 }
+
+#[test]
+fn a_damaged_table_is_backed_up_and_restored_only_on_request() {
+    let scratch = Scratch::new();
+    let (mut node, backup) = (alone(&scratch), scratch.0.join("backup"));
+    // Recovery writes the replayed log to a table.
+    node.kill();
+    node.start();
+    let find_table = || {
+        let mut files = fs::read_dir(node.data()).expect("it exists").flatten();
+        files.find(|file| file.file_name().to_string_lossy().starts_with("table"))
+    };
+    assert_eq!(node.connect().insist(&["SET", "other", "value"]), Value::from("OK"));
+    fs::write(find_table().expect("a table").path(), "junk").expect("the disk works");
+    let (address, config) = (node.client.to_string(), node.folder.join("node.toml"));
+    let commands = [
+        ["backup", text(&backup), "--json", "--node", &address, "--salvage"],
+        ["restore", text(&backup), "--whole-cluster", "--config", text(&config), "--salvage"],
+    ];
+    assert_fails(&run(&commands[0][..5]), "--salvage");
+    assert!(run(&commands[0]).status.success());
+    node.kill();
+    fs::remove_dir_all(node.data()).expect("it exists");
+    assert_fails(&run(&commands[1][..5]), "--salvage");
+    fs::remove_dir_all(node.data()).expect("it exists");
+    assert!(run(&commands[1]).status.success());
+    node.start();
+    assert_eq!(node.connect().insist(&["GET", "other"]), Value::from("value"));
+}

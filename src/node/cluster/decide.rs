@@ -62,6 +62,11 @@ impl Proposer {
         ask(current, id, ballot, &Ask::Promise)
     }
 
+    /// Withdraws the current attempt, so that late replies cannot complete it.
+    pub fn withdraw(&mut self) {
+        self.proposal = None;
+    }
+
     /// Withdraws the current attempt if it would abandon the data of `node`, which has turned out to be running.
     pub fn spare(&mut self, node: NodeId) {
         self.proposal.take_if(|_| self.lost.contains(&node));

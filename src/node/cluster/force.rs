@@ -13,10 +13,10 @@ use alloc::vec::Vec;
 use crate::base::id::NodeId;
 use crate::member::gossip::Card;
 use crate::member::view::ClusterView;
+use crate::node::cluster::plan;
 use crate::ring::history::History;
 use crate::ring::layout::{Layout, Member};
 use crate::ring::placement::Placement;
-use crate::ring::trades;
 
 /// Returns the sorted list of nodes that `me` may exclude by forcing a layout. The list is empty if the live members
 /// can decide on a layout in the usual way.
@@ -55,6 +55,6 @@ pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &Cluste
     let members = basis(gone, me, history)?.members().iter().filter(stays).cloned().collect();
     let next = layout.next(layout.n, members, [layout.lost(), gone].concat()).ok()?;
     history
-        .forced(trades::pinned(next, placement, |node| node == me || view.usable(node)), me)
+        .forced(plan::pinned(next, me, placement, view), me)
         .filter(|forced| Placement::during(forced, Some(placement)).is_some())
 }

@@ -58,7 +58,6 @@ use crate::quorum::ballot::{Ask, Ballot};
 use crate::ring::history::History;
 use crate::ring::layout::{Founding, Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
-use crate::ring::trades;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
@@ -335,13 +334,15 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the change in progress is waiting for a report from a node that is down. The other members may
-    /// have received that report and ended the change, which their gossip does not show.
+    /// Returns whether the change in progress may be waiting for a report from a node that is down. Other members may
+    /// have received that report and ended the change, which their gossip does not show. If changes overlap, they may
+    /// also have ended the first one, whose leavers are then free to stop.
     fn awaits_silent_node(&self) -> bool {
         let changing = self.placement.as_ref().filter(|placement| placement.history().is_changing());
         changing.is_some_and(|placement| {
             let is_awaited = |node| self.view.standing(node).whole != placement.id();
-            placement.fetchers().any(|node| self.view.is_down(node) && is_awaited(node))
+            placement.history().layouts().len() > 2
+                || placement.fetchers().any(|node| self.view.is_down(node) && is_awaited(node))
         })
     }
 
@@ -553,8 +554,11 @@ impl Cluster {
         }
         self.view.expect(placement.history().nodes().into_iter());
         let pending = self.orders.clone();
-        self.orders.forget_done(&placement);
-        self.scaling.is_overruled |= !pending.is_empty() && self.orders != pending;
+        self.orders.forget_done(self.placement.as_ref(), &placement);
+        if !pending.is_empty() && self.orders != pending {
+            self.scaling.is_overruled = true;
+            self.proposer.withdraw();
+        }
         env.out.facts.push(match placement.id() == self.layout() {
             true => Fact::LayoutsEnded,
             false => Fact::LayoutAdopted,
@@ -600,6 +604,9 @@ impl Cluster {
     /// Accepts an operator's orders. This node keeps trying to carry them out until the layout has changed accordingly.
     /// If the node shuts down first, the orders are lost.
     pub fn order(&mut self, orders: Orders) {
+        if orders.withdraws {
+            self.proposer.withdraw();
+        }
         self.orders.add(orders);
         // An order that sets N to its current value must not linger, because it would undo a later change.
         let current = self.placement.as_ref().map(|placement| placement.layout().n);
@@ -681,10 +688,9 @@ impl Cluster {
         };
         let unfinished = self.unfinished.round(me, placement.layout(), &self.notes.vote, &self.view);
         let (life, current) = (identity.generation, placement.layout());
-        let usable = |node| node == me || self.view.usable(node);
         match (wanted, unfinished) {
             (Some(next), _) => {
-                self.proposer.propose(me, life, current, || trades::pinned(next, placement, usable))
+                self.proposer.propose(me, life, current, || plan::pinned(next, me, placement, &self.view))
             }
             (None, Some(next)) => self.proposer.propose(me, life, current, || next),
             (None, None) => Messages::new(),

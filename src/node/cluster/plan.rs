@@ -12,12 +12,13 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
-use crate::member::gossip::{Card, Join};
+use crate::member::gossip::{Card, Join, TransferProgress};
 use crate::member::view::ClusterView;
 use crate::node::cluster::turn::Role;
 use crate::ring::history::History;
 use crate::ring::layout::{CAPACITY_SUM_MAX, Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
+use crate::ring::trades;
 
 /// A predicate that reports whether the given generation of a node has recently failed to respond to this node.
 pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
@@ -109,7 +110,11 @@ impl Orders {
     }
 
     /// Removes orders that are already satisfied by the layouts in force, or that have lapsed.
-    pub fn forget_done(&mut self, placement: &Placement) {
+    pub fn forget_done(&mut self, before: Option<&Placement>, placement: &Placement) {
+        // An order to give up a leaver must not remove the node again after an abort has brought it back.
+        let is_back =
+            |node| before.is_some_and(|it| is_awaited(node, it)) && placement.layout().member(node).is_some();
+        self.nodes.retain(|&node, _| !is_back(node));
         let is_too_late = self.aborts && !placement.history().is_changing();
         if is_too_late || self.basis.is_some_and(|basis| basis != placement.id()) {
             // A node that has left may yet have to be given up.
@@ -195,9 +200,7 @@ pub fn next(
         }
         let is_ordered = orders.contains_key(&card.node);
         if let Some(member) = members.iter_mut().find(|member| member.node == card.node) {
-            if !only_replaces {
-                *member = in_seat_of(member, card);
-            }
+            *member = updated(member, card, only_replaces.then_some(history));
         } else if is_ordered || is_automatic && standing.join != Join::Manual {
             // The newcomer may be running at the address of a member that this node has not heard of yet.
             let is_welcome = standing.join != Join::Spare && !view.has_unheard() && fits(card, &members);
@@ -223,6 +226,23 @@ pub fn next(
     let is_new = members != current.members() || n != current.n || !lost.is_empty();
     update_hosts(&mut members, known.iter().map(|(card, _)| *card));
     is_new.then(|| successor(placement, n, members, lost, is_ordered))?
+}
+
+/// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
+pub fn pinned(next: Layout, me: NodeId, placement: &Placement, view: &ClusterView) -> Layout {
+    trades::pinned(next, placement, |node| {
+        (node == me || view.usable(node)) && view.standing(node).load.fill < 100
+    })
+}
+
+/// Returns a member's description for the next layout. A new zone or capacity waits for the `ongoing` change. A new
+/// disk waits only if changes already overlap, because the member has no vote until a layout lists that disk.
+fn updated(member: &Member, card: &Card, ongoing: Option<&History>) -> Member {
+    match ongoing {
+        None => in_seat_of(member, card),
+        Some(history) if history.layouts().len() > 2 => member.clone(),
+        Some(_) => Member { birth: card.birth, ..member.clone() },
+    }
 }
 
 /// Returns the next layout, or `None` if it would needlessly reduce the number of copies. A mistake in the `host`
@@ -369,11 +389,12 @@ fn given_up(
     placement.history().nodes().into_iter().filter(is_given_up).collect()
 }
 
-/// Returns whether a node is fetching data that it should already have: it reports a transfer, although it has gained
-/// no slot or has received all that it has gained.
+/// Returns whether a node is fetching data that it should already have: it reports damage, or a transfer although it
+/// has gained no slot or has received all that it has gained.
 pub fn is_restoring(node: NodeId, placement: &Placement, view: &ClusterView) -> bool {
     let standing = view.standing(node);
-    standing.transfer.is_some() && (placement.slots_to_fetch(node) == 0 || standing.whole == placement.id())
+    let has_all = placement.slots_to_fetch(node) == 0 || standing.whole == placement.id();
+    standing.transfer.is_some_and(|progress| has_all || progress == TransferProgress::DAMAGED)
 }
 
 /// Returns the nodes that may lack writes that they have acknowledged: those whose data has been abandoned, and those

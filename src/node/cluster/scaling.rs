@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
-use crate::member::load::{ClusterLoad, Trend, ZoneLoad, wanted_with};
+use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, wanted_with};
 use crate::member::meter::LoadMeter;
 use crate::member::notices::{Notices, Terms};
 use crate::member::view::ClusterView;
@@ -244,7 +244,8 @@ fn idle_spares<'a>(placement: &Placement, view: &'a ClusterView) -> Vec<&'a Card
             && view.usable(node)
             && placement.member(node).is_none()
             && !standing.has_old_data
-            // A spare that cannot store the layout must not keep the others waiting.
+            // A spare that cannot store the layout or its share of the data must not keep the others waiting.
+            && usize::from(standing.load.fill) <= URGENT
             && standing.whole == placement.id()
     };
     let known = view.members();

@@ -16,7 +16,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::route::{Route, all_write_demands};
 use crate::node::fact::Fact;
 use crate::node::message::Message;
-use crate::node::replica::Replica;
+use crate::node::replica::{Replica, votes};
 use crate::node::request::Rejection;
 use crate::quorum::need::shortfall;
 use crate::ring::preference;
@@ -82,7 +82,10 @@ pub fn hand_back(
     if overdue.is_empty() {
         return Ok(());
     }
-    let prompt = route.replicas().mask(|node| ctx.usable(node) && !overdue.contains(&node));
+    let abstains = ctx.is_strong(key) && !votes::may_vote(route.slot, route.placement, replica, ctx);
+    let prompt = route
+        .replicas()
+        .mask(|node| ctx.usable(node) && !overdue.contains(&node) && !(abstains && node == ctx.me()));
     let Some(short) = shortfall(&all_write_demands(route, consistency)?, |_| prompt) else { return Ok(()) };
     ctx.fact(Fact::CoordinatorCutOff);
     Err(Rejection::unavailable(short))

@@ -103,6 +103,12 @@ impl Listings {
         let awaits_hints =
             waited < ctx.config.consistency.timeout.divided(4) && listing.keepers.iter().any(is_awaited);
         if !awaits_hints && listing.check(ctx).is_ok() {
+            // The next page must not wait for the same keepers again.
+            for node in
+                Vec::from_iter(listing.keepers.iter().copied().filter(|it| *it != ctx.me() && is_awaited(it)))
+            {
+                ctx.note_absent(node, listing.started);
+            }
             return self.end(op, ctx);
         }
         if waited >= REPEAT_AFTER {

@@ -105,8 +105,7 @@ impl MerkleRepair {
             .take(ctx.config.limits.tail_comparisons)
             .collect();
         compared.extend(&next);
-        let mut members = placement.layout().members().iter();
-        let is_done = members.all(|member| member.node == ctx.me() || compared.contains(&member.node));
+        let is_done = placement.partners(ctx.me()).all(|node| compared.contains(&node));
         next.into_iter().for_each(|peer| open(peer, placement, replica, ctx));
         if is_done {
             self.tail_compared = None;

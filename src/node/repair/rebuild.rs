@@ -35,7 +35,7 @@
 
 use core::ops::Range;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -73,7 +73,7 @@ pub struct Rebuild {
     has_begun: bool,
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
-    /// The read errors that each source has reported during the rebuild of a lost disk.
+    /// The read errors that each source has reported.
     errors: BTreeMap<NodeId, Streak>,
     /// The age of the errors that last caused slots to be postponed.
     errors_age: Duration,
@@ -96,6 +96,8 @@ struct RebuildTask {
     floors: SourceFloors,
     /// The slots of a lost disk that this node has to request again, because a source has met read errors in them.
     postponed: SlotSet,
+    /// The sources whose read errors have lasted too long to wait for them any further.
+    failing: BTreeSet<NodeId>,
     /// The replicas that were absent when all slots were last checked. Together with the received data, this list
     /// determines which slots are complete.
     checked: Option<Vec<NodeId>>,
@@ -140,7 +142,7 @@ impl Rebuild {
                 Why::DiskLost => !is_retry || is_missing(slot),
                 Why::SlotsGained => placement.fetches(me, slot) && is_missing(slot),
             };
-            let (transfer, (floors, postponed)) =
+            let (transfer, (floors, postponed, failing)) =
                 (Transfer::new(is_wanted, placement, ctx), Default::default());
             let is_total = why == Why::DiskLost || placement.history().layouts()[0].member(me).is_none();
             RebuildTask {
@@ -151,6 +153,7 @@ impl Rebuild {
                 transfer,
                 floors,
                 postponed,
+                failing,
                 checked: None,
                 received: None,
             }
@@ -219,14 +222,14 @@ impl Rebuild {
         // Any difference that remains after the copy shows up in the comparison, so only that pass needs the floors.
         let is_compared = job.transfer.compares(from, &page);
         let is_purged = !is_compared || swept::purge(&mut page.content, floor, replica, ctx).is_ok();
-        if is_compared
-            && floor.has_read_errors
-            && job.why == Why::DiskLost
-            && let age = self.errors.entry(from).or_default().note(ctx.now.mono, READ_ERRORS_PASS.divided(2))
-            && age < READ_ERRORS_PASS
-        {
-            self.errors_age = age;
-            job.postpone(from, &page.content.unknown, replica, ctx);
+        if is_compared && floor.has_read_errors {
+            let age = self.errors.entry(from).or_default().note(ctx.now.mono, READ_ERRORS_PASS.divided(2));
+            if age >= READ_ERRORS_PASS {
+                job.failing.insert(from);
+            } else if job.why == Why::DiskLost {
+                self.errors_age = age;
+                job.postpone(from, &page.content.unknown, replica, ctx);
+            }
         }
         let (covered, swept) = (page.content.covered(), page.swept);
         let delay = replica.store.engine.delay();
@@ -326,7 +329,7 @@ impl RebuildTask {
     /// send a slot may now be able to, so the node must query that source again even if another source remains down.
     fn is_exhausted(&self, placement: &Placement, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
-        let is_idle = || !compared.open().any(|node| ctx.usable(node));
+        let is_idle = || compared.open().all(|node| self.transfer.is_hopeless(node, ctx));
         match self.why {
             Why::DiskLost => {
                 // A slot that also waits for an absent replica would gain nothing from another attempt.
@@ -420,7 +423,9 @@ impl RebuildTask {
         let has_sent = |node: NodeId| node == me || self.transfer.compared().has_sent_whole(node, slot);
         let is_lost = |node: NodeId| placement.layout().is_lost(node);
         let is_dispensable = |node: NodeId| {
-            is_lost(node) || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
+            is_lost(node)
+                || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
+                || (self.failing.contains(&node) && self.transfer.compared().has_sent(node, slot))
         };
         let is_enough = |set: &[NodeId]| {
             let left = || set.iter().copied().filter(|&node| !is_lost(node));

@@ -230,8 +230,17 @@ impl Transfer {
     /// Returns whether a source is down or has left its requests unanswered for `suspect_after`. A source that this
     /// node cannot reach is never declared down if other members can reach it.
     pub fn is_absent(&self, node: NodeId, ctx: &Context) -> bool {
+        !ctx.usable(node) || self.silence(node, ctx) > ctx.config.suspect_after
+    }
+
+    /// Returns whether a source is down or has been silent for longer than even a slow page may take.
+    pub fn is_hopeless(&self, node: NodeId, ctx: &Context) -> bool {
+        !ctx.usable(node) || self.silence(node, ctx) > ctx.config.suspect_after.saturating_mul(PATIENCE_MAX)
+    }
+
+    fn silence(&self, node: NodeId, ctx: &Context) -> Duration {
         let awaited = self.comparison.sources.get(&node).and_then(|source| source.awaited);
-        !ctx.usable(node) || awaited.is_some_and(|since| ctx.now.mono.since(since) > ctx.config.suspect_after)
+        awaited.map_or(Duration::ZERO, |since| ctx.now.mono.since(since))
     }
 
     /// Returns whether a page answers the comparison's outstanding request to `from`.

@@ -395,6 +395,8 @@ impl Replica {
         if self.store.engine.is_full() {
             ctx.timers.set(ctx.now.mono + pause, Timer::Reserve);
         }
+        // The disk may fill up again in this very step, which has to count as a new shortage and restart the timer.
+        self.note_events(ctx);
     }
 
     /// Frees the space of deleted values while the disk is short of space.

@@ -26,7 +26,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::replica::guest_writes::{GuestWrite, GuestWrites};
-use crate::ring::layout::LayoutId;
+use crate::ring::layout::{LayoutId, Member};
 
 /// The number of gossip rounds for which a cluster's founder waits to hear from an older cluster.
 const FOUNDING_ROUNDS: u64 = 32;
@@ -180,19 +180,23 @@ impl Numbering {
         if members.len() == 1 && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
             return;
         }
-        // Newcomers must not vouch for each other, unless no earlier member is left.
+        // Newcomers must not vouch for each other, unless no earlier member is left. A majority that counted lost
+        // members might never be reached.
+        let is_left = |member: &&Member| !placement.layout().is_lost(member.node);
         let elders = placement.history().layouts()[0].members();
-        let has_elders = elders.iter().any(|elder| !placement.layout().is_lost(elder.node));
+        let has_elders = elders.iter().any(|elder| is_left(&elder));
         let members = if self.is_newcomer() && has_elders { elders } else { members };
+        let voters = || members.iter().filter(is_left).map(|member| member.node);
         let progress = |node| ctx.view.standing(node).sweep;
         let is_known = |node| node == ctx.me() || self.heard_from.contains(&node) && progress(node).known > 0;
-        let known = members.iter().filter(|member| is_known(member.node)).count();
+        let known = voters().filter(|&node| is_known(node)).count();
         // Sweeps go on without a spare that is cut off, so its certainty proves nothing.
         let is_certain = |node| self.heard_from.contains(&node) && progress(node).numbered > 0;
         let is_first = ctx.identity.generation.count == 1
             && self.admitted.is_none()
             && ctx.identity.is_known_to(placement.layout());
-        let is_enough = is_first || members.iter().any(|it| is_certain(it.node)) || 2 * known > members.len();
+        let is_enough =
+            is_first || members.iter().any(|it| is_certain(it.node)) || 2 * known > voters().count();
         self.is_current =
             is_enough && self.heard_from.iter().all(|&node| progress(node).series() <= self.series());
         self.admitted.take_if(|_| self.is_current);

@@ -54,7 +54,7 @@ pub fn on_ask(
 }
 
 /// Returns whether this node remembers all its votes on a slot's registers.
-fn may_vote(slot: Slot, placement: &Placement, replica: &Replica, ctx: &mut Context) -> bool {
+pub fn may_vote(slot: Slot, placement: &Placement, replica: &Replica, ctx: &mut Context) -> bool {
     let layouts = placement.history().layouts();
     // After losing its disk, a node resumes voting once all layouts list its new disk.
     let is_known = |layout: &Layout| layout.member(ctx.me()).is_none() || ctx.identity.is_known_to(layout);

@@ -16,7 +16,6 @@ use crate::node::look::Look;
 use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
-use crate::ring::trades;
 
 /// A query or change request that an operator sends to the cluster through any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +32,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
         return Ok((describe(look, &status, now).to_string(), None));
     };
-    if look.has_orders() && matches!(changes[..], [Change::Abort { .. }]) {
+    if look.has_plan() && matches!(changes[..], [Change::Abort { .. }]) {
         let input = matches!(ask, Ask::Order(_))
             .then(|| Input::Order(Orders { withdraws: true, ..Orders::default() }));
         return Ok((json!({ "withdraws": true }).to_string(), input));
@@ -49,7 +48,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
         orders::check_authority(&orders, look, placement, &status)?;
     }
     let next = orders::outcome(&orders, look, &status)?;
-    let after = Placement::of(&trades::pinned(next, placement, |node| look.is_usable(node)));
+    let after = Placement::of(&look.pinned(next, placement));
     if is_order && *changes == [Change::Abort { is_forced: false }] {
         orders::check_abort(&orders, placement)?;
     }
@@ -91,7 +90,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "bytes": member.standing.stored_kib.saturating_mul(1024),
                 "hints": member.hints,
                 "fetched_percent": member.standing.transfer.map(|transfer| transfer.percent),
-                "seconds_left": member.standing.transfer.and_then(|transfer| transfer.seconds_left),
+                "seconds_left": member.standing.transfer.and_then(|it| it.seconds_left.filter(|_| it.percent > 0)),
             })
         })
         .collect();
@@ -108,7 +107,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "hints": status.hints,
         "rebuilding": status.rebuilding,
         "damaged_tables": status.damaged_tables,
-        "pending": look.has_orders(),
+        "pending": look.has_plan(),
         "abortable": look.abort().is_some_and(|abort| orders::outcome(&abort, look, status).is_ok()),
         "layouts_full": look.has_no_room(),
         "replicas_full": look.has_too_many_replicas(),

@@ -9,6 +9,7 @@ mod ahead;
 pub mod behind;
 pub mod impatient;
 mod open;
+pub mod traffic;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -162,8 +163,15 @@ impl Disk for RealDisk {
             .read((file, version), offset, buffer, |buffer| folder.file(file, false)?.read_at(offset, buffer))
     }
 
+    /// Fails if another program has deleted the file, so that a scrub notices. The file stays open and readable,
+    /// because it may hold the only copy of its data.
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
-        Ok(self.folder.file(file, false)?.len())
+        let open = self.folder.file(file, false)?;
+        let is_scrubbed = matches!(file.kind, FileKind::Table | FileKind::Manifest | FileKind::Current);
+        match is_scrubbed && matches!(self.folder.path(file).try_exists(), Ok(false)) {
+            true => Err(DiskError::NotFound),
+            false => Ok(open.len()),
+        }
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
@@ -214,7 +222,11 @@ impl Disk for RealDisk {
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
         // The file is opened first, because unlinking a closed file would free its blocks on this thread.
         let open = self.folder.file(file, false).ok();
-        fs::remove_file(self.folder.path(file)).map_err(disk_error)?;
+        match fs::remove_file(self.folder.path(file)).map_err(disk_error) {
+            // A file that another program has deleted takes up space until it is closed.
+            Err(DiskError::NotFound) if open.is_some() => {}
+            removed => removed?,
+        }
         let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
         table.remove(&file);
@@ -286,6 +298,20 @@ mod tests {
         drop(disk);
         assert_eq!(on_disk().len(), 500_000);
         fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
+    }
+
+    #[test]
+    fn changes_by_other_programs_are_noticed() {
+        let (mut disk, table) = (disk("meddled").0, FileName::new(FileKind::Table, 1));
+        let path = disk.folder.path(table);
+        for content in ["half", "half and half"] {
+            fs::write(&path, content).expect("the disk works");
+            assert_eq!(disk.read_at(table, 0, &mut [0; 99]), Ok(content.len()));
+        }
+        fs::remove_file(path).expect("the file exists");
+        assert_eq!((disk.len(table), disk.read_at(table, 0, &mut [0; 4])), (Err(DiskError::NotFound), Ok(4)));
+        assert_eq!((disk.remove(table), disk.append(table, b"new")), (Ok(()), Ok(0)));
+        fs::remove_dir_all(disk.folder()).expect("the directory exists");
     }
 
     #[test]

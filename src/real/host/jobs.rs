@@ -7,6 +7,7 @@ use std::thread;
 
 use crate::disk::Disk;
 use crate::real::host::disk::behind::WriteBehind;
+use crate::real::host::disk::traffic::LogTraffic;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::sync::Alarm;
 use crate::storage::{Job, JobId};
@@ -18,15 +19,19 @@ const THREADS: usize = 2;
 const SLICE: u32 = 256 << 10;
 
 /// Starts the job threads, which exit when the returned sender is dropped.
-pub fn spawn(disk: &(impl Disk + Clone + Send + 'static), inbox: &Inbox) -> io::Result<Sender<(JobId, Job)>> {
+pub fn spawn(
+    disk: &(impl Disk + Clone + Send + 'static),
+    traffic: &LogTraffic,
+    inbox: &Inbox,
+) -> io::Result<Sender<(JobId, Job)>> {
     let (sender, jobs) = mpsc::channel::<(JobId, Job)>();
     let jobs = Arc::new(Mutex::new(jobs));
     for _ in 0..THREADS {
-        let (jobs, disk) = (jobs.clone(), disk.clone());
+        let (jobs, disk, traffic) = (jobs.clone(), disk.clone(), traffic.clone());
         let alarm = Alarm::new(inbox.clone(), "job");
         thread::Builder::new().name("job".into()).spawn(move || {
             while let Some((id, job)) = next(&jobs) {
-                let result = job.run(&mut WriteBehind::new(disk.clone()), SLICE);
+                let result = job.run(&mut WriteBehind::new(disk.clone(), traffic.clone()), SLICE);
                 alarm.inbox.deliver(Event::JobDone { id, result });
             }
         })?;

@@ -85,7 +85,7 @@ impl Member {
                 Duration::from_nanos(config.node.consistency.timeout.as_nanos()),
             ),
             syncs: Syncs::new(disk.clone(), inbox.clone(), seat.clone())?,
-            jobs: jobs::spawn(&disk, &inbox)?,
+            jobs: jobs::spawn(&disk, &disk.traffic, &inbox)?,
             node,
             disk,
             out,

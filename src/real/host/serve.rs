@@ -4,7 +4,9 @@
 
 use std::io;
 use std::path::absolute;
-use std::time::Duration;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use tokio::runtime::Builder;
@@ -27,9 +29,12 @@ use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
 use crate::real::redis::server::{Server, Settings};
+use crate::real::redis::traffic::Traffic;
 
 /// The time allowed, beyond the request timeout, for a stopping node to send its final replies.
 const GRACE: Duration = Duration::from_millis(500);
+/// How long a stopping node keeps running transactions. The files in `deploy` allow twice as long for a stop.
+const TRANSACTIONS_MAX: Duration = Duration::from_secs(30);
 /// How long peers are given to learn that this node is shutting down.
 const NOTICE: Duration = Duration::from_millis(200);
 /// The time allowed for sending the final frames.
@@ -60,6 +65,7 @@ struct Process {
     owners: JoinSet<Ended>,
     /// The task that serves clients. It finishes once the last client connection has closed.
     serving: JoinHandle<()>,
+    traffic: Arc<Traffic>,
     stop_clients: watch::Sender<bool>,
     stop_peers: watch::Sender<bool>,
 }
@@ -101,7 +107,15 @@ impl Process {
         }
         let serving =
             tokio::spawn(serve_clients(listener, Dealer::new(dealt), delay, stop_clients.subscribe()));
-        Ok(Process { _seats: seats, inboxes, owners, serving, stop_clients, stop_peers })
+        Ok(Process {
+            _seats: seats,
+            inboxes,
+            owners,
+            serving,
+            traffic: server.traffic,
+            stop_clients,
+            stop_peers,
+        })
     }
 
     async fn serve(mut self, config: &NodeConfig, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
@@ -116,8 +130,7 @@ impl Process {
         let timeout = Duration::from_millis(config.node.consistency.timeout.as_millis());
         let patience = if self.owners.is_empty() { GRACE } else { timeout + GRACE };
         let forwards: JoinSet<()> = self.inboxes.iter().cloned().map(finish_forwards).collect();
-        let _late =
-            tokio::time::timeout(patience, async { tokio::join!(self.serving, forwards.join_all()) }).await;
+        drain(async { tokio::join!(self.serving, forwards.join_all()) }, patience, &self.traffic).await;
         self.stop_peers.send_replace(true);
         self.inboxes.iter().for_each(|inbox| inbox.deliver(Event::Stop));
         while let Some(ended) = self.owners.join_next().await {
@@ -126,6 +139,18 @@ impl Process {
         failure.map_or(Ok(()), |ended| Err(ServeError::Ended(ended)))?;
         info!("stopped");
         Ok(())
+    }
+}
+
+/// Waits up to `patience` for the last `requests`, and longer while a transaction advances. A transaction runs its
+/// commands one after another, and would otherwise be left half applied.
+async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
+    let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.transacted.get());
+    while tokio::time::timeout(patience, &mut requests).await.is_err() && done < traffic.transacted.get() {
+        if began.elapsed() > TRANSACTIONS_MAX {
+            return warn!("stopping in the middle of a transaction, which remains partly applied");
+        }
+        done = traffic.transacted.get();
     }
 }
 
@@ -196,4 +221,23 @@ async fn finish_forwards(inbox: Inbox) {
     inbox.deliver(Event::AwaitForwards(signal));
     let _halted = ended.await;
     tokio::time::sleep(LAST_FRAMES).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stop_waits_for_a_transaction_but_not_for_a_stalled_client() {
+        let traffic = Traffic::default();
+        let transaction = async {
+            for _ in 0..20 {
+                traffic.transacted.add(1);
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            core::future::pending::<()>().await;
+        };
+        drain(transaction, Duration::from_millis(30), &traffic).await;
+        assert_eq!(traffic.transacted.get(), 20);
+    }
 }

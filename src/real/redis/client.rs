@@ -27,6 +27,8 @@ use crate::real::tls::transport::{Exchanged, Transport};
 const READ: usize = 16 << 10;
 /// The connection stops reading once this many bytes of input are queued behind earlier commands.
 const AHEAD_MAX: usize = 1 << 20;
+/// The number of batches of commands after which a connection lets the node and the other connections run.
+const BATCHES_MAX: u32 = 4;
 /// The limit for a *long pipeline*. Many clients send a whole pipeline before they read any reply. Once the unread
 /// replies have filled the buffers, such a client can finish only if the node keeps reading.
 const PIPELINE_MAX: usize = 128 << 20;
@@ -221,7 +223,7 @@ impl Connection {
     /// true if the caller should yield and call again, so that a fast client does not hold up the thread.
     fn turn(&mut self) -> io::Result<bool> {
         let start = self.used;
-        loop {
+        for batches in 1.. {
             let taken = self.session.feed(&self.input[self.used..], self.output.len());
             self.used += taken;
             self.unauthenticated = if self.session.is_known() { 0 } else { self.unauthenticated + taken };
@@ -242,6 +244,9 @@ impl Connection {
             let has_sent = self.send()?;
             if taken == 0 && !is_longer && !has_sent {
                 break;
+            }
+            if batches == BATCHES_MAX {
+                return Ok(true);
             }
         }
         // Input that needs nothing from the node never makes this task wait.

@@ -5,6 +5,8 @@ use std::borrow::ToOwned;
 use std::format;
 use std::string::String;
 
+use crate::real::redis::word::NUMBER_MAX;
+
 /// The number of decimal places, which matches the precision that Redis prints.
 const DIGITS: u32 = 17;
 const ONE: i128 = 10_i128.pow(DIGITS);
@@ -26,7 +28,8 @@ impl Decimal {
     /// Parses a number such as `-3`, `10.5`, `5.0e3` or `0x10`. Digits beyond the seventeenth decimal place are
     /// truncated.
     pub fn parse(text: &[u8]) -> Result<Decimal, String> {
-        let number = str::from_utf8(text).ok().and_then(read);
+        let number =
+            Some(text).filter(|it| it.len() <= NUMBER_MAX).and_then(|it| read(str::from_utf8(it).ok()?));
         number.ok_or_else(|| "ERR value is not a valid float".to_owned())
     }
 

@@ -12,6 +12,8 @@ use crate::real::redis::resp::{self, Dialect, Value};
 
 /// The maximum length of a reply, in bytes.
 pub const REPLY_MAX: usize = 128 << 20;
+/// The total length of finished replies at which a connection starts no further commands.
+const FINISHED_MAX: usize = 16 << 20;
 
 /// The unanswered commands, oldest first.
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub struct Pending {
     slots: VecDeque<Slot>,
     /// The sequence number of the oldest command.
     first: u64,
+    /// The total length of the finished replies.
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -29,7 +33,8 @@ struct Slot {
 
 #[derive(Debug)]
 enum State {
-    Done(Value),
+    /// The reply and its length.
+    Done(Value, usize),
     Waiting(Waiting),
 }
 
@@ -70,11 +75,13 @@ impl Waiting {
     }
 }
 
-/// Returns `value`, or an error if it is too long. A reply can be very large, because it may repeat the same value many
-/// times.
-fn limited(value: Value) -> Value {
+/// Returns the state for a reply, or for an error if the reply is too long, and adds its length to `total`. A reply can
+/// be very large, because it may repeat the same value many times.
+fn finished(value: Value, total: &mut usize) -> State {
     let mut room = REPLY_MAX;
-    fitted(value, &mut room)
+    let value = fitted(value, &mut room);
+    *total += REPLY_MAX - room;
+    State::Done(value, REPLY_MAX - room)
 }
 
 /// Returns `value` and subtracts its length from `room`, or returns an error if it does not fit.
@@ -95,9 +102,14 @@ impl Pending {
         self.slots.is_empty()
     }
 
+    /// Returns whether too many bytes of replies are waiting, for example behind a slow command.
+    pub fn is_heavy(&self) -> bool {
+        self.bytes >= FINISHED_MAX
+    }
+
     /// Adds a command whose reply is already known.
     pub fn done(&mut self, dialect: Dialect, value: Value) {
-        self.slots.push_back(Slot { dialect, state: State::Done(limited(value)) });
+        self.slots.push_back(Slot { dialect, state: finished(value, &mut self.bytes) });
     }
 
     /// Adds a command that is awaiting responses and returns its sequence number.
@@ -115,7 +127,7 @@ impl Pending {
         };
         let reply = waiting.answer(part, answer)?;
         let claims = core::mem::take(&mut waiting.claims);
-        slot.state = State::Done(limited(reply));
+        slot.state = finished(reply, &mut self.bytes);
         Some(claims)
     }
 
@@ -123,11 +135,28 @@ impl Pending {
     /// least `bytes_max` bytes.
     pub fn write(&mut self, out: &mut Vec<u8>, bytes_max: usize) {
         while out.len() < bytes_max
-            && let Some(Slot { dialect, state: State::Done(value) }) = self.slots.front()
+            && let Some(Slot { dialect, state: State::Done(value, bytes) }) = self.slots.front()
         {
             resp::write(value, *dialect, out);
+            self.bytes -= bytes;
             self.slots.pop_front();
             self.first += 1;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_count_until_they_are_written() {
+        let mut pending = Pending::default();
+        for is_heavy in [false, true] {
+            pending.done(Dialect::default(), Value::Bulk(vec![0; FINISHED_MAX / 2].into()));
+            assert_eq!(pending.is_heavy(), is_heavy);
+        }
+        pending.write(&mut Vec::new(), 1);
+        assert!(!pending.is_heavy());
     }
 }

@@ -141,7 +141,7 @@ impl Session {
                 self.send_batch();
                 (sent, depth) = (used, self.server.inbox.depth(OPEN_MAX));
             }
-            if self.open >= depth || self.waits_for_all && self.open > 0 {
+            if self.open >= depth || self.pending.is_heavy() || self.waits_for_all && self.open > 0 {
                 break;
             }
             self.waits_for_all = false;

@@ -27,6 +27,8 @@ impl Count {
 pub struct Traffic {
     /// The number of commands received from clients, including those that failed.
     pub commands: Count,
+    /// The number of queued commands that transactions have run.
+    pub transacted: Count,
     /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,
     /// The number of bytes received from clients.

@@ -187,6 +187,7 @@ impl Transaction {
             };
             let _turn = handle.server.turns.take(lanes).await;
             replies.push(fitted(perform(action, &handle).await, &mut room));
+            handle.server.traffic.transacted.add(1);
         }
         Ok(Value::Array(replies))
     }

@@ -16,9 +16,14 @@ pub fn quoted(word: &[u8]) -> String {
     word.get(..32).unwrap_or(word).escape_ascii().to_string()
 }
 
+/// The maximum length of a number, as in Redis. Parsing any number of leading zeros would hold up the node.
+pub const NUMBER_MAX: usize = 5119;
+
 /// Parses an integer as strictly as Redis does: no plus sign, leading zeros or spaces.
 pub fn integer(word: &[u8]) -> Result<i64, String> {
-    let number = str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
+    let number = Some(word)
+        .filter(|it| it.len() <= NUMBER_MAX)
+        .and_then(|it| str::from_utf8(it).ok()?.parse::<i64>().ok());
     number
         .filter(|number| number.to_string().as_bytes() == word)
         .ok_or_else(|| "ERR value is not an integer or out of range".to_owned())

@@ -52,16 +52,17 @@ const ROUNDS_MAX: usize = 4096;
 /// How long to keep asking a node that is too busy to answer, and the pause between attempts.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
+pub const SALVAGED: &str = "this copy may contain damaged tables: `kvnode data verify` lists them";
 
 /// Copies the data directory of `node` to `target`, a new or empty directory, and verifies the copy. Returns the text
-/// to print.
-pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
+/// to print. If `salvages` is true, damaged tables are copied as they are.
+pub fn run(node: &Remote, target: &Path, salvages: bool, as_json: bool) -> io::Result<String> {
     let place = Target::choose(target)?;
     let before = describe(node)?;
     // The check precedes the creation of any directory, because even an empty one would prevent the restart.
     check_outside(&before, target)?;
-    place.fill(|partial| copy_members(node, &before, partial))?;
-    report(target, true, None, as_json)
+    place.fill(|partial| copy_members(node, &before, partial, salvages))?;
+    report(target, true, salvages.then_some(SALVAGED), as_json)
 }
 
 /// Returns the summary to print for a copy. `doubt` is the reason why the copy cannot be called verified, if any.
@@ -154,13 +155,13 @@ fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn copy_members(node: &Remote, before: &[Moment], partial: &Path) -> io::Result<()> {
+fn copy_members(node: &Remote, before: &[Moment], partial: &Path, salvages: bool) -> io::Result<()> {
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
         fs::create_dir_all(&target).map_err(|cause| {
             error(ErrorKind::Other, &target, format!("{cause}; choose a directory that this user may create"))
         })?;
-        copy(node, index, &target)?;
+        copy(node, index, &target, salvages)?;
     }
     // If a slot moved between two members while their directories were being copied, it might be missing from both
     // copies.
@@ -170,12 +171,12 @@ fn copy_members(node: &Remote, before: &[Moment], partial: &Path) -> io::Result<
             "the layout changed during the backup: retry once `kvnode cluster status` shows a settled layout";
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
-    folder::of_members(partial)?.iter().try_for_each(|member| finish(member))?;
+    folder::of_members(partial)?.iter().try_for_each(|member| finish(member, salvages))?;
     Inventory::take(partial)?.save(partial)
 }
 
 /// Copies the data directory of the member at `index`.
-fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
+fn copy(node: &Remote, index: usize, partial: &Path, salvages: bool) -> io::Result<()> {
     let mut missed = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
         let gone = || error(ErrorKind::NotFound, partial, "the member has stopped: retry the backup");
@@ -184,7 +185,7 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
             let what = "cannot find the node's data here: run this command on the node's machine";
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
-        if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial, &mut missed)? {
+        if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial, salvages, &mut missed)? {
             return Ok(());
         }
     }
@@ -235,7 +236,12 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
 
 /// Copies the tables listed in `partial`'s manifest and deletes any copied tables that are no longer listed. Returns
 /// false if any tables are still missing.
-fn copy_tables(folder: &Path, partial: &Path, missed: &mut BTreeSet<FileName>) -> io::Result<bool> {
+fn copy_tables(
+    folder: &Path,
+    partial: &Path,
+    salvages: bool,
+    missed: &mut BTreeSet<FileName>,
+) -> io::Result<bool> {
     let live: BTreeSet<FileName> = look(partial, false)?.tables.iter().map(|table| table.file).collect();
     let copied: BTreeSet<FileName> = files(partial)?.into_iter().collect();
     for file in copied.difference(&live).filter(|file| file.kind == FileKind::Table) {
@@ -252,9 +258,10 @@ fn copy_tables(folder: &Path, partial: &Path, missed: &mut BTreeSet<FileName>) -
             Ok(_) => is_complete = false,
             // A table that the node has replaced is no longer listed in the next round.
             Err(cause) if cause.kind() == ErrorKind::NotFound && missed.insert(*file) => is_complete = false,
+            Err(cause) if cause.kind() == ErrorKind::NotFound && salvages => {}
             Err(cause) if cause.kind() == ErrorKind::NotFound => {
                 let what = "the node needs this table, but it is missing: put it back, or wait until the node has \
-                            fetched its keys from other replicas";
+                            fetched its keys from other replicas, or pass --salvage to leave it out";
                 return Err(error(cause.kind(), &from, what));
             }
             Err(cause) => return Err(error(cause.kind(), &from, cause)),
@@ -267,7 +274,7 @@ fn copy_tables(folder: &Path, partial: &Path, missed: &mut BTreeSet<FileName>) -
 }
 
 /// Marks the copy as stale and verifies it in full.
-fn finish(partial: &Path) -> io::Result<()> {
+fn finish(partial: &Path, salvages: bool) -> io::Result<()> {
     let failed = |what: &dyn std::fmt::Display| error(ErrorKind::InvalidData, partial, what);
     let mut disk = RealDisk::open(partial)?;
     let identity = identity::read(&mut disk).map_err(|cause| failed(&OpenError::from(cause)))?;
@@ -277,16 +284,21 @@ fn finish(partial: &Path) -> io::Result<()> {
     identity::raise(&mut identity, known, life, series, &mut disk).map_err(|cause| failed(&cause))?;
     drop(disk);
     fs::remove_file(partial.join(LOCK))?;
-    verify(partial, "retry the backup, and if it fails again, stop the node and run `kvnode data verify`")?;
+    let advice = "retry the backup, and if it fails again, stop the node and run `kvnode data verify`, or pass \
+                  --salvage to copy damaged tables as they are";
+    verify(partial, salvages, advice)?;
     sync_folder(partial)
 }
 
-/// Reads every byte of the data in `folder`. Fails with `advice` if any of it is damaged.
-pub fn verify(folder: &Path, advice: &str) -> io::Result<()> {
+/// Reads every byte of the data in `folder`. Fails with `advice` if any of it is damaged. If `salvages` is true,
+/// damaged tables are tolerated, because a node can start with them and serve all other keys.
+pub fn verify(folder: &Path, salvages: bool, advice: &str) -> io::Result<()> {
     // A node that has not joined a cluster yet has no layout file, and any other node needs only one of the copies.
     let disk = &mut ReadOnly::new(folder);
     let layout = findings::of_layout(disk, false).filter(|_| Notes::read(disk).is_err());
-    match look(folder, true)?.findings.first().or(layout.as_ref()) {
+    let found = look(folder, true)?;
+    let is_tolerated = |file: FileName| salvages && found.recovery.is_some() && file.kind == FileKind::Table;
+    match found.findings.iter().find(|finding| !is_tolerated(finding.file)).or(layout.as_ref()) {
         None => Ok(()),
         Some(finding) => {
             let what =

@@ -19,10 +19,11 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::{Inventory, SALVAGE};
-use crate::real::tools::backup::{layout_of, report, verify};
+use crate::real::tools::backup::{SALVAGED, layout_of, report, verify};
 use crate::real::tools::data::ReadOnly;
 
-const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup";
+const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup, or pass \
+                        --salvage to accept damaged tables";
 /// The number of series that a restore skips for restarts, and the most that it skips for sweeps. A cluster has about
 /// eight million series in all.
 const RESTARTS: u32 = 1_000;
@@ -35,6 +36,7 @@ pub fn run(
     config: &NodeConfig,
     layout: Option<u32>,
     is_whole_cluster: bool,
+    salvages: bool,
     as_json: bool,
 ) -> io::Result<String> {
     if !clock::is_set() {
@@ -64,7 +66,7 @@ pub fn run(
     for (index, (backup, target)) in targets().enumerate() {
         copy(backup, target)?;
         inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
-        verify(target, UNUSABLE)?;
+        verify(target, salvages, UNUSABLE)?;
     }
     // The identities are written last, ending with the first member's. A process cannot start without the first
     // member's identity, so it can never start from an incomplete copy.
@@ -76,7 +78,7 @@ pub fn run(
         restore_identity(member, disk, series_since(taken, config))?;
     }
     let doubt = inventory.is_none().then(|| doubt(members.len(), configs.len()));
-    report(&config.data, false, doubt.as_deref(), as_json)
+    report(&config.data, false, doubt.as_deref().or(salvages.then_some(SALVAGED)), as_json)
 }
 
 /// Returns a generous estimate of the number of write series that the cluster may have begun since `taken`. Each sweep

@@ -51,7 +51,7 @@ fn first_leftover(
         scenario.clients.iter().all(|plan| plan.clock_error.is_some_and(|error| error < within.divided(8)));
     // A leaver that has lost its disk never delivers its hints, and the members wait an hour for it.
     let mut nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
-    let is_postponed = nodes.any(|node| node.awaited_leavers().into_iter().any(|it| world.is_replaced(it)));
+    let is_postponed = nodes.any(|node| node.awaited_leavers().into_iter().any(|it| world.is_gone(it)));
     let sweeps = has_good_clocks && !is_postponed && scenario.nodes[0].sweep_every > Duration::ZERO;
     let has_expired = |held: &Siblings| held.ends().is_some_and(|ends| ends < clock::true_time(world.now()));
     let members =

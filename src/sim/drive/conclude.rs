@@ -6,14 +6,13 @@ use std::vec::Vec;
 
 use crate::sim::drive::heal::Unhealed;
 use crate::sim::drive::simulation::Simulation;
-use crate::sim::drive::stuck;
+use crate::sim::drive::{casualty, stuck};
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, failed, texts};
-use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::expect;
 use crate::sim::judge::footprint;
-use crate::sim::judge::probe::probe;
+use crate::sim::judge::probe::{probe, was_short};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::operation::Class;
@@ -26,6 +25,8 @@ pub enum Stop {
     Stuck,
     /// The event limit was reached.
     Budget,
+    /// A check failed just before the casualties would have died.
+    Unsafe,
     /// The simulation diverged from its twin. The string describes the difference.
     Parted(String),
     Unhealed(Unhealed),
@@ -36,17 +37,11 @@ pub enum Stop {
 pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, Vec<Check>) {
     let Simulation { world, judge } = simulation;
     let scenario = world.scenario();
-    if let Stop::Budget = stop {
-        let reason = format!("the limit of {} events was reached at {}", world.events(), world.now());
-        let cluster = scenario.nodes[0].cluster;
-        let quorums = Quorums::of_clients(scenario);
-        let mut checks = check::of_history(cluster, world.history(), Some(quorums), judge.ghost());
-        checks.push(check::nodes(scenario, judge.violations()));
-        checks.extend(judge.node_checks());
-        checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
-        let broken = failed(&checks);
-        let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
-        return (verdict, if broken.is_empty() { std::vec![reason] } else { broken }, checks);
+    if world.has_casualties() {
+        return after_casualty(simulation, stop);
+    }
+    if let Stop::Budget | Stop::Unsafe = stop {
+        return cut_short(simulation);
     }
     let probe = probe(world);
     let mut checks = check::safety(scenario, world.history(), &probe, judge.violations(), judge.ghost());
@@ -104,6 +99,52 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     }
 }
 
+/// Runs the checks that need no recovered cluster. The verdict is `budget` if they all pass.
+pub fn cut_short(Simulation { world, judge }: &Simulation) -> (Verdict, Vec<String>, Vec<Check>) {
+    let scenario = world.scenario();
+    let mut checks = check::of_clients(scenario, world.history(), was_short(world), judge.ghost());
+    checks.push(check::nodes(scenario, judge.violations()));
+    checks.extend(judge.node_checks());
+    checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
+    let broken = failed(&checks);
+    let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
+    (verdict, if broken.is_empty() { std::vec![event_limit(world)] } else { broken }, checks)
+}
+
+fn after_casualty(
+    Simulation { world, judge }: &Simulation,
+    stop: &Stop,
+) -> (Verdict, Vec<String>, Vec<Check>) {
+    let violations = judge.violations().iter().filter(|it| casualty::counts(it, world));
+    let nodes = check::nodes(world.scenario(), &Vec::from_iter(violations.cloned()));
+    let failure = match stop {
+        _ if !nodes.ok => Verdict::Safety,
+        Stop::Budget => Verdict::Budget,
+        _ => Verdict::Liveness,
+    };
+    let mut checks = std::vec![nodes, casualty::check(world)];
+    match stop {
+        Stop::Recovered(of_copies) => checks.extend(of_copies.iter().cloned()),
+        _ => {
+            let findings = stuck::explain(world);
+            checks
+                .extend((!findings.is_empty()).then(|| Check::failed("stuck", &texts(&findings), findings)));
+        }
+    }
+    let mut reasons = failed(&checks);
+    reasons.extend(matches!(stop, Stop::Budget).then(|| event_limit(world)));
+    if !reasons.is_empty() {
+        return (failure, reasons, checks);
+    }
+    let mut reasons = vacuous(world);
+    reasons.extend(casualty::excuse(world).filter(|_| !world.scenario().expect.idle).map(String::from));
+    (if reasons.is_empty() { Verdict::Pass } else { Verdict::Vacuous }, reasons, checks)
+}
+
+fn event_limit(world: &World) -> String {
+    format!("the limit of {} events was reached at {}", world.events(), world.now())
+}
+
 /// Returns whether a check failed only because there was nothing to measure.
 fn is_unmeasured(check: &Check) -> bool {
     !check.ok && check.findings.iter().all(|finding| finding.kind == check::finding::NOT_MEASURED)
@@ -112,7 +153,10 @@ fn is_unmeasured(check: &Check) -> bool {
 /// Returns whether the disks are free of injected damage. If no client reads the damaged data, only scrubbing can find
 /// the damage, so the repair can take longer than the rest of the recovery.
 pub fn is_undamaged(Simulation { world, judge }: &Simulation) -> bool {
-    judge.ghost().is_quiet() || check::storage::check(world.hosts().iter().map(|host| &host.disk)).ok
+    // A casualty may have had the only intact copy.
+    world.has_casualties()
+        || judge.ghost().is_quiet()
+        || check::storage::check(world.hosts().iter().map(|host| &host.disk)).ok
 }
 
 /// Returns the reasons the run is vacuous: a fault had no effect, a required fact did not occur, or no operation

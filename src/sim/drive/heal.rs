@@ -13,7 +13,7 @@ use std::vec::Vec;
 use crate::base::checksum::{mix, state_hash};
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::simulation::Simulation;
-use crate::sim::drive::stuck;
+use crate::sim::drive::{casualty, stuck};
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, Finding, failed, texts};
 use crate::sim::judge::inspect::Inspect;
@@ -180,6 +180,9 @@ impl Recovery {
     /// Returns whether the cluster has fully recovered. A full key scan is slow, so it is repeated only if a node has
     /// made progress or this is the last check.
     pub fn is_complete(&mut self, world: &World, is_last: bool) -> bool {
+        if world.has_casualties() {
+            return casualty::obstacle(world).is_none();
+        }
         if !stuck::is_at_rest(world) || (!is_last && self.stuck_at == Some(progress(world))) {
             return false;
         }

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::time::{Duration, Instant};
-use crate::sim::drive::conclude::{Stop, conclude, is_undamaged};
+use crate::sim::drive::conclude::{Stop, conclude, cut_short, is_undamaged};
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
-use crate::sim::drive::{cleanup, service};
+use crate::sim::drive::{casualty, cleanup, service};
 use crate::sim::judge::Judge;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::scenario::Scenario;
@@ -141,7 +141,7 @@ impl<'a> Driver<'a> {
         let (mut ask, mut recovery) = (calm + ASK_EVERY, Recovery::default());
         loop {
             until = (until + TELL_EVERY).min(end);
-            if let Some(stop) = self.advance(until) {
+            if let Some(stop) = self.check_before_casualties(until).or_else(|| self.advance(until)) {
                 return stop;
             }
             progress(&self.simulation.world);
@@ -165,9 +165,23 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// If the casualties are due by `until`, judges the run up to their death, which voids most promises.
+    fn check_before_casualties(&mut self, until: Instant) -> Option<Stop> {
+        let world = &self.simulation.world;
+        let death = Instant::ZERO + world.scenario().duration;
+        if world.scenario().casualties.is_empty() || world.has_casualties() || until < death {
+            return None;
+        }
+        let stop = self.advance(Instant(death.0 - 1));
+        stop.or_else(|| (cut_short(&self.simulation).0 == Verdict::Safety).then_some(Stop::Unsafe))
+    }
+
     /// Runs the checks that continue a recovered cluster in a copy.
     fn check_copies(&mut self) -> Vec<Check> {
         let (simulation, mut checks) = (&mut self.simulation, Vec::new());
+        if simulation.world.has_casualties() && !casualty::must_serve(&simulation.world) {
+            return checks;
+        }
         checks.push(service::check(simulation));
         checks.extend(
             simulation.world.scenario().expect.cleanup.map(|within| cleanup::check(simulation, within)),

@@ -10,12 +10,14 @@
 
 use std::collections::BTreeSet;
 use std::format;
+use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
+use crate::sim::drive::casualty;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::report::story;
@@ -41,11 +43,14 @@ pub fn check(recovered: &mut Simulation) -> Check {
 fn serve(simulation: &mut Simulation) -> Check {
     let (began, earlier) = (simulation.world.now(), simulation.world.history().len());
     let known = simulation.judge.violations().len();
-    let nodes = simulation.world.hosts().len().min(NODES_MAX);
+    let nodes: Vec<usize> = match simulation.world.has_casualties() {
+        true => casualty::survivors(&simulation.world).map(|(host, _)| host).take(NODES_MAX).collect(),
+        false => (0..simulation.world.hosts().len()).take(NODES_MAX).collect(),
+    };
     let strong = simulation.world.scenario().nodes[0].strong.clone();
     let registers =
         if simulation.world.history().iter().any(|operation| operation.is_strong) { REGISTERS } else { 0 };
-    let plan = ClientPlan { strong, ..plan(nodes, began) };
+    let plan = ClientPlan { strong, ..plan(&nodes, began) };
     simulation.world.employ(plan.clone());
     if registers > 0 {
         let mix = Mix { getset: 1, ..Mix::default() };
@@ -62,7 +67,7 @@ fn serve(simulation: &mut Simulation) -> Check {
     while until < began + WITHIN {
         until += LOOK_EVERY;
         simulation.run_until(until);
-        unserved = (0..nodes).flat_map(|node| [(node, false), (node, true)]).collect();
+        unserved = nodes.iter().flat_map(|&node| [(node, false), (node, true)]).collect();
         for operation in simulation.world.history()[earlier..].iter().filter(|one| one.class() == Class::Ok) {
             match operation.is_strong {
                 true => changed.insert(operation.key.clone()),
@@ -93,16 +98,19 @@ fn serve(simulation: &mut Simulation) -> Check {
             findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
         }
     }
-    let violations = &simulation.judge.violations()[known..];
-    violations.iter().for_each(|violation| findings.add(|| violation.clone()));
-    findings.conclude("service", format!("{nodes} nodes each served a read and a write after recovery"))
+    let violations = simulation.judge.violations()[known..].iter();
+    violations
+        .filter(|it| casualty::counts(it, &simulation.world))
+        .for_each(|it| findings.add(|| it.clone()));
+    findings
+        .conclude("service", format!("{} nodes each served a read and a write after recovery", nodes.len()))
 }
 
 /// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key space is
 /// so large that nearly every write creates a new key.
-fn plan(nodes: usize, start: Instant) -> ClientPlan {
+fn plan(nodes: &[usize], start: Instant) -> ClientPlan {
     ClientPlan {
-        count: nodes as u32,
+        count: nodes.len() as u32,
         keys: 1 << 40,
         choice: Choice::Uniform,
         start,
@@ -114,7 +122,7 @@ fn plan(nodes: usize, start: Instant) -> ClientPlan {
         value_choice: Choice::Uniform,
         timeout: Duration::from_secs(5),
         mix: Mix { update: 1, ..Mix::default() },
-        nodes: (0..nodes).collect(),
+        nodes: nodes.into(),
         coordinators: Coordinators::Home,
         strong: StrongPrefixes::default(),
         options: Options::default(),

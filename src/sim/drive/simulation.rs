@@ -7,14 +7,17 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::checksum::state_hash;
-use crate::base::time::Instant;
-use crate::sim::drive::operator;
+use crate::base::time::{Duration, Instant};
+use crate::sim::drive::{casualty, operator};
 use crate::sim::judge::Judge;
 use crate::sim::judge::adversary::Decision;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::{Part, Step, World};
+
+/// The interval at which the operator looks after a cluster that has a [casualty].
+const ATTEND_EVERY: Duration = Duration::from_secs(1);
 
 /// A world together with its judge. A clone behaves exactly like the original.
 #[derive(Clone, Debug, Hash)]
@@ -36,7 +39,13 @@ impl Simulation {
         if !self.judge.allows_next(&self.world) {
             self.world.refuse_next();
         }
-        let step = self.world.step();
+        let (before, step) = (self.world.now(), self.world.step());
+        if self.world.has_casualties()
+            && before.0 / ATTEND_EVERY.0 < self.world.now().0 / ATTEND_EVERY.0
+            && let Some((host, orders)) = casualty::order(&self.world)
+        {
+            self.world.give_order(host, orders);
+        }
         self.react();
         self.aim();
         step
@@ -50,7 +59,9 @@ impl Simulation {
             seen += 1;
             let node = |host: usize| self.world.hosts()[host].node.as_ref();
             match *observation {
-                Observation::OrderDue { fault } => operator::act(&mut self.world, fault),
+                Observation::OrderDue { fault } if !self.world.has_casualties() => {
+                    operator::act(&mut self.world, fault);
+                }
                 Observation::Adopted { host } => {
                     if let Some(placement) = node(host).and_then(|node| node.placement().cloned()) {
                         self.world.share_placement(&placement);

@@ -25,7 +25,7 @@ const SHOWN: usize = 3;
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
     world.waiting() == 0
-        && nodes.len() == world.hosts().len()
+        && world.hosts().iter().all(|host| host.is_up() || world.is_gone(host.id()))
         && nodes.iter().all(|node| node.hints() == 0 && !node.hands_over() && !node.is_rebuilding())
         && !nodes.iter().any(|node| node.is_counting() || is_changing(node))
         && differing(&nodes).next().is_none()
@@ -99,12 +99,14 @@ fn is_changing(node: &Core) -> bool {
     })
 }
 
+/// Returns the running nodes, except for any that cannot find the cluster because their seed has died.
 fn running(world: &World) -> impl Iterator<Item = &Core> {
-    world.hosts().iter().filter_map(|host| host.node.as_ref())
+    let nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
+    nodes.filter(|node| !world.has_casualties() || node.placement().is_some())
 }
 
 /// Returns each slot for which two replicas have different Merkle trees, together with those replicas.
-fn differing<'a>(nodes: &'a [&'a Core]) -> impl Iterator<Item = (Slot, NodeId, NodeId)> + 'a {
+pub fn differing<'a>(nodes: &'a [&'a Core]) -> impl Iterator<Item = (Slot, NodeId, NodeId)> + 'a {
     nodes.iter().flat_map(move |one| {
         let me = one.id();
         one.slots().filter_map(move |slot| {

@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::time::Instant;
 use crate::base::time::WallTime;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
@@ -20,6 +21,7 @@ use crate::quorum::write::Ack;
 use crate::repair::exchange::{Exchange, TransferPage};
 use crate::sim::drive::narrate;
 use crate::sim::report::story;
+use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::clock::virtual_time;
 use crate::sim::world::event::Event;
@@ -352,4 +354,11 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
         Exchange::Census { .. } => "compares hashes for a sweep",
         Exchange::Agreed { .. } => "confirms equal hashes",
     }
+}
+
+/// Describes the start of a calm phase at `at`.
+pub fn calm(scenario: &Scenario, at: Instant) -> String {
+    let dying = scenario.casualties.iter().filter(|_| at >= Instant::ZERO + scenario.duration);
+    let deaths: String = dying.map(|host| format!("; n{} dies for good", host + 1)).collect();
+    format!("clients stop and all faults end{deaths}")
 }

@@ -111,9 +111,15 @@ pub fn safety(
     ghost: &Ghost,
 ) -> Vec<Check> {
     let mut checks = of_world(scenario, history, probe, violations, ghost);
+    checks.extend(of_clients(scenario, history, probe.was_short, ghost));
+    checks
+}
+
+/// Runs the [`safety`] checks that examine what the clients have seen. See [`Probe::was_short`].
+pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, ghost: &Ghost) -> Vec<Check> {
     let cluster = scenario.nodes[0].cluster;
     let quorums = Quorums::of_clients(scenario);
-    checks.extend(of_replies(cluster, history, quorums, ghost));
+    let mut checks = of_replies(cluster, history, quorums, ghost);
     let periods = ghost.steady.all();
     checks.push(levels::check(scenario, history, periods));
     // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
@@ -126,9 +132,8 @@ pub fn safety(
     let is_strict = |operation: &Operation| {
         strict.get(operation.client as usize) == Some(&true) && !ghost.excuses(operation) && counts(operation)
     };
-    let sequence = strict
-        .contains(&true)
-        .then(|| sequence::check(&ghost.without_lost(history), is_strict, probe.was_short));
+    let sequence =
+        strict.contains(&true).then(|| sequence::check(&ghost.without_lost(history), is_strict, was_short));
     let history = ghost.without_abandoned(history);
     let history = before_forgetting(&history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));

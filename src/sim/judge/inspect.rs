@@ -175,6 +175,15 @@ pub trait Inspect {
         (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
     }
 
+    fn may_force(&self) -> bool {
+        self.node().look().may_force()
+    }
+
+    /// Returns whether no further layout can take effect until the change in progress has ended.
+    fn is_at_layout_limit(&self) -> bool {
+        self.node().look().has_no_room() || self.node().look().has_too_many_replicas()
+    }
+
     fn awaited_leavers(&self) -> Vec<NodeId> {
         self.node().look().awaited_leavers()
     }

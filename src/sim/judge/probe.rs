@@ -99,6 +99,11 @@ fn is_expected(world: &World, node: usize) -> bool {
     }
 }
 
+/// See [`Probe::was_short`].
+pub fn was_short(world: &World) -> bool {
+    world.facts().any(|(fact, count)| count > 0 && matches!(fact, Fact::SpaceShort | Fact::DiskFull))
+}
+
 /// Reads every running node's data.
 pub fn probe(world: &World) -> Probe {
     let members = world.hosts().iter().enumerate().filter(|(node, _)| is_expected(world, *node));
@@ -108,9 +113,7 @@ pub fn probe(world: &World) -> Probe {
             .collect(),
         layout: newest_placement(world).map(|placement| placement.layout().clone()),
         n: world.last_order_of_n().and_then(|index| world.faults()[index].action.replicas()),
-        was_short: world
-            .facts()
-            .any(|(fact, count)| count > 0 && matches!(fact, Fact::SpaceShort | Fact::DiskFull)),
+        was_short: was_short(world),
         has_unconfirmed_expiry: world
             .facts()
             .any(|(fact, count)| count > 0 && fact == Fact::ExpiredUnconfirmed),

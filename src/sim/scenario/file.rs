@@ -36,6 +36,7 @@ pub(super) enum Family {
     Lifecycle,
     Drill,
     Trial,
+    Casualty,
     All,
 }
 
@@ -110,6 +111,7 @@ pub(super) struct Cluster {
 pub(super) struct Run {
     pub duration: Spanned<As<Duration>>,
     pub settle: Option<As<Duration>>,
+    pub casualties: Option<Casualties>,
     pub heal_every: Option<As<Duration>>,
     pub list_every: Option<As<Duration>>,
     pub rehearse: Option<As<Ppm>>,
@@ -119,6 +121,13 @@ pub(super) struct Run {
     pub unrestricted: bool,
     pub entropy: Option<As<Hash64>>,
     pub timing: Option<Vec<super::timing::ListedChoice>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Casualties {
+    pub nodes: Vec<Spanned<String>>,
+    pub at: Option<As<Duration>>,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]

@@ -53,10 +53,13 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
             "more than 0s, at most 24h",
         );
     }
+    let casualties = file.run.casualties.as_ref();
+    let dying = casualties.iter().flat_map(|it| &it.nodes);
     let mut scenario = Scenario {
         founders,
         name: ScenarioName(file.name.unwrap_or_else(|| name.into())),
-        duration,
+        duration: casualties.and_then(|it| it.at).map_or(duration, |at| at.0.clamp(Duration(1), duration)),
+        casualties: dying.map(|name| Stage { nodes: &nodes, duration }.node(name)).collect::<Checked<_>>()?,
         settle: file.run.settle.map_or(MINUTE, |settle| settle.0),
         events_max: file.run.events_max.unwrap_or(1_000_000_000),
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },

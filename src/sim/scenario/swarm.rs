@@ -13,6 +13,7 @@
 //! the other values that a seed produces. Storms are an exception: one stream supplies all their client settings, and
 //! another supplies all their faults.
 
+mod casualty;
 mod changes;
 mod clients;
 mod cluster;
@@ -45,14 +46,23 @@ const LIFECYCLE: &str = "lifecycle";
 const DRILL: &str = "drill";
 /// The value of `draw` that selects [trials](trial).
 const TRIAL: &str = "trial";
+/// The value of `draw` that selects worlds of any kind that end with a [casualty].
+const CASUALTY: &str = "casualty";
 
 /// The value of `draw` that lets the seed choose among all kinds of world.
 const ALL: &str = "all";
 
 /// Returns whether the scenario file enables `draw`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
-    let kinds =
-        [Value::Boolean(true), SIEGE.into(), LIFECYCLE.into(), DRILL.into(), TRIAL.into(), ALL.into()];
+    let kinds = [
+        Value::Boolean(true),
+        SIEGE.into(),
+        LIFECYCLE.into(),
+        DRILL.into(),
+        TRIAL.into(),
+        CASUALTY.into(),
+        ALL.into(),
+    ];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
 }
 
@@ -60,9 +70,21 @@ pub fn is_drawn(text: &str) -> bool {
 pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut given: Table = file::read(text)?;
     let kind = given.remove("draw");
-    let (has_clients, has_faults) = (given.contains_key("clients"), given.contains_key("fault"));
-    let mut draft = Draft::new(seed, given);
-    let kind = if kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
+    let draft = Draft::new(seed, given);
+    let has_casualty = kind == Some(CASUALTY.into())
+        || kind == Some(ALL.into())
+            && is_free(&draft)
+            && draws::percent(&mut draft.stream("draw", CASUALTY, 0), 6);
+    let kind = if has_casualty || kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
+    let mut draft = draw_kind(draft, kind)?;
+    if has_casualty {
+        casualty::draw(&mut draft);
+    }
+    Ok(draft.text())
+}
+
+fn draw_kind(mut draft: Draft, kind: Option<Value>) -> Result<Draft, Problem> {
+    let (has_clients, has_faults) = (draft.made.contains_key("clients"), draft.made.contains_key("fault"));
     draft.check_thoroughly();
     // A node that has moved stays out for a few seconds, which sieges, drills and trials do not allow for.
     cluster::draw_identities(&mut draft, [SIEGE, DRILL, TRIAL].iter().all(|&name| kind != Some(name.into())));
@@ -71,14 +93,14 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     }
     if kind == Some(LIFECYCLE.into()) {
         lifecycle::draw(&mut draft);
-        return Ok(draft.text());
+        return Ok(draft);
     }
     if kind == Some(DRILL.into()) {
         drill::draw(&mut draft);
-        return Ok(draft.text());
+        return Ok(draft);
     }
     if kind == Some(TRIAL.into()) {
-        return trial::draw(&mut draft).map(|()| draft.text());
+        return trial::draw(&mut draft).map(|()| draft);
     }
     let is_storm = storm::is_storm(&draft);
     if is_storm {
@@ -111,11 +133,16 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
         changes::draw(&mut draft, duration, &size, may_have_spares);
         selective::draw(&mut draft, duration.as_millis(), size.nodes, 40);
     }
-    Ok(draft.text())
+    Ok(draft)
+}
+
+/// Returns whether the file leaves everything to the seed.
+fn is_free(draft: &Draft) -> bool {
+    !draft.made.values().any(|value| value.is_table() || value.is_array())
 }
 
 fn choose_kind(draft: &Draft) -> Option<Value> {
-    let is_free = !draft.made.values().any(|value| value.is_table() || value.is_array());
+    let is_free = is_free(draft);
     // The parts of a drill or a trial are tuned to each other, so the file's settings would defeat them.
     if is_free && draws::percent(&mut draft.stream("draw", "drill", 0), 25) {
         return Some(DRILL.into());
@@ -131,7 +158,7 @@ fn choose_kind(draft: &Draft) -> Option<Value> {
     }
 }
 
-fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
+fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<Draft, Problem> {
     let limits = draft.made.get("limits").cloned();
     let is_routine = routine::draw_settings(&mut draft);
     siege::draw_settings(&mut draft);
@@ -153,7 +180,7 @@ fn draw_siege(mut draft: Draft, has_clients: bool) -> Result<String, Problem> {
     // A low limit rightly rejects requests, so only the file's own limits apply.
     draft.made.remove("limits");
     draft.made.extend(limits.map(|limits| ("limits".into(), limits)));
-    Ok(draft.text())
+    Ok(draft)
 }
 
 #[cfg(test)]

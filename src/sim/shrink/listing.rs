@@ -105,6 +105,9 @@ fn plan(text: &str, ended: &Ended, failure: &Failure) -> Plan {
     }
     if let Some(run) = table.get_mut("run").and_then(Value::as_table_mut) {
         run.retain(|key, _| key != "timing" && key != "entropy");
+        if run.get_mut("casualties").and_then(|it| it.as_table_mut()?.remove("at")).is_some() {
+            set_span(run, "duration", world.scenario().duration);
+        }
     }
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
         // The following settings are redundant, because the world's list of faults already covers their effects.

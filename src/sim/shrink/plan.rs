@@ -132,6 +132,10 @@ impl Plan {
         nodes.and_then(|nodes| usize::try_from(nodes).ok()).unwrap_or(1)
     }
 
+    pub fn casualties_mut(&mut self) -> Option<&mut Table> {
+        self.table.get_mut("run")?.get_mut("casualties")?.as_table_mut()
+    }
+
     pub fn faults(&self) -> &[Value] {
         self.table.get("fault").and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }

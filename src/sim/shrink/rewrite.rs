@@ -9,7 +9,7 @@ use std::vec::Vec;
 use toml::{Table, Value};
 
 use super::load;
-use super::plan::{Part, Plan, set_span, span};
+use super::plan::{Part, Plan, list, set_span, span};
 use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{Choice, NEAR};
@@ -120,6 +120,9 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
         }
         body.get("node").is_none_or(is_left)
     });
+    if let Some(casualties) = plan.casualties_mut() {
+        list(casualties, "nodes").retain(is_left);
+    }
     plan.change_choices(|choice| (choice.subject.from.max(choice.subject.to) < nodes).then_some(choice));
     plan.set("cluster", "nodes", Value::from(nodes as u32));
     if let Some(cluster) = plan.table.get_mut("cluster").and_then(Value::as_table_mut) {

@@ -64,7 +64,7 @@ impl World {
             | Event::Copy { .. }
             | Event::Heal { .. }
             | Event::Calm
-                if self.calm => {}
+                if self.have_faults_ended() => {}
             Event::Fault { index } => {
                 self.troubled.extend(self.faults[index].action.hosts().into_iter().flatten());
                 self.fault(index);

@@ -131,6 +131,21 @@ pub fn sink(levels: &Levels, config: &Config, until: u64, damaged: &BTreeSet<u64
         .or_else(|| (1..LAST_LEVEL).find_map(|level| least_overlap(levels, level, damaged, is_old)))
 }
 
+/// Returns a substitute for a compaction of level 0 that fits in the [headroom](crate::storage::headroom). After a
+/// burst of writes, level 0 and the base level may both be several times too large to be merged at once. The deeper
+/// levels therefore go first, and level 0 follows a few tables at a time.
+pub fn frugal(levels: &Levels, config: &Config, choice: &Choice, damaged: &BTreeSet<u64>) -> Option<Choice> {
+    if choice.from > 0 || choice.into == 0 {
+        return None;
+    }
+    let mut deeper =
+        scores(levels, config, &shape(levels, config)).into_iter().filter(|&(_, level)| level > 0);
+    deeper.find_map(|(_, level)| least_overlap(levels, level, damaged, |_| true)).or_else(|| {
+        let oldest = choice.upper.rchunks(config.level0_tables as usize).next()?;
+        choose(levels, oldest.to_vec(), 0, choice.into, damaged)
+    })
+}
+
 /// Returns the keys before which a compaction must start a new table (see [`OVERLAP_MAX`]).
 pub fn cuts(levels: &Levels, config: &Config, choice: &Choice) -> Vec<Bytes> {
     let first = choice.tables().map(|table| &table.first).min();
@@ -263,6 +278,17 @@ mod tests {
         let choice = pick(&example(), &large, &BTreeSet::new()).expect("level 0 is full");
         assert!(choice.is_last && !choice.is_move());
         assert_eq!(numbers(Some(choice)), Some((0, alloc::vec![7, 6, 5], 6, alloc::vec![2, 3])));
+    }
+
+    #[test]
+    fn a_frugal_compaction_drains_the_deeper_levels_and_then_takes_the_oldest_tables() {
+        let frugal = |levels: &Levels| {
+            let (config, none) = (Config { memtable_bytes: 4200, ..config(2) }, BTreeSet::new());
+            numbers(frugal(levels, &config, &sink(levels, &config, u64::MAX, &none)?, &none))
+        };
+        assert_eq!(frugal(&example()), Some((0, alloc::vec![6, 5], 6, alloc::vec![2, 3])));
+        let swollen = levels(&[(0, table(3, "a", "z")), (5, table(2, "a", "z")), (6, table(1, "a", "z"))]);
+        assert_eq!(frugal(&swollen), Some((5, alloc::vec![2], 6, alloc::vec![1])));
     }
 
     #[test]

@@ -280,10 +280,13 @@ impl Engine {
         }
         let damaged = self.damaged.iter().map(|(number, _)| *number).collect();
         let choice = pick::pick(&self.levels, &self.config, &damaged)
-            .or_else(|| pick::in_place(&self.levels, self.unfiltered?, &damaged))
+            .or_else(|| pick::in_place(&self.levels, self.flawed?, &damaged))
             .or_else(|| pick::sink(&self.levels, &self.config, self.sinks_until()?, &damaged));
         self.settled = choice.is_none();
-        choice
+        self.headroom.has_failed_job &= !self.settled;
+        let is_tight = self.headroom.is_short || self.headroom.has_failed_job;
+        let usual = choice.as_ref().filter(|_| is_tight);
+        usual.and_then(|usual| pick::frugal(&self.levels, &self.config, usual, &damaged)).or(choice)
     }
 
     fn take_job_id(&mut self) -> JobId {
@@ -320,8 +323,8 @@ impl Engine {
         } else if let Some(scrub) = self.scrub.take_if(|scrub| scrub.work == Work::Running(id)) {
             self.scrubbed = scrub.table.number;
             if let Ok(output) = result {
-                if output.has_bad_filter {
-                    (self.unfiltered, self.settled) = (Some(scrub.table.number), false);
+                if output.needs_rewrite {
+                    (self.flawed, self.settled) = (Some(scrub.table.number), false);
                 }
                 self.note_damage(output.damaged, disk);
             }
@@ -408,6 +411,7 @@ impl Engine {
         }
         self.reserve.ran_out(disk);
         self.reclaim.give_up();
+        self.headroom.has_failed_job = true;
         Ok(JobFate::Full)
     }
 

@@ -13,8 +13,8 @@ pub struct JobOutput {
     pub(in crate::storage) added: Vec<TableMeta>,
     /// The damaged blocks found, if the job was a scrub.
     pub(in crate::storage) damaged: Vec<ReadError>,
-    /// Whether the job was a scrub that found damage in the table's filter.
-    pub(in crate::storage) has_bad_filter: bool,
+    /// Whether the job was a scrub that found the table's filter damaged or its name removed.
+    pub(in crate::storage) needs_rewrite: bool,
 }
 
 impl JobOutput {

@@ -3,12 +3,13 @@
 //! (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008).
 //!
 //! A damaged filter only slows down reads, so the engine rewrites the affected table without help from other replicas.
-//! The same goes for the manifest, whose damage would otherwise keep the store from opening.
+//! The same goes for a table that someone has deleted while it is open, and for the manifest, whose damage would
+//! otherwise keep the store from opening.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::disk::{Disk, FileKind, FileName};
+use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::error::ReadError;
 use crate::storage::job::progress::{JobOutput, Progress};
 use crate::storage::manifest::{self, CURRENT, Current};
@@ -45,9 +46,10 @@ impl Scrub {
         let blocks = self.blocks.as_mut().expect("the index has been read");
         while pages.read < u64::from(budget) {
             let Some(block) = blocks.pop() else {
-                let has_bad_filter = reader::check_filter(&self.table, &mut pages).is_err();
+                let needs_rewrite = reader::check_filter(&self.table, &mut pages).is_err()
+                    || disk.len(self.table.file()) == Err(DiskError::NotFound);
                 let damaged = self.damaged.clone();
-                return Progress::Done(Ok(JobOutput { added: Vec::new(), damaged, has_bad_filter }));
+                return Progress::Done(Ok(JobOutput { added: Vec::new(), damaged, needs_rewrite }));
             };
             if let Err(error) = pages.fetch(self.table.file(), block.handle) {
                 self.damaged.push(error);

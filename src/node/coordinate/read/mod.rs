@@ -312,7 +312,7 @@ impl Reads {
     }
 
     /// Records that a replica has stored the read's result on disk. If `ack` is `None`, the replica has rejected the
-    /// result and does not count.
+    /// result and does not count, so a sloppy read may need a stand-in for it.
     pub fn on_repaired(
         &mut self,
         op: OpId,
@@ -321,7 +321,14 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(goal) = self.open.get_mut(&op).and_then(|read| read.goal.as_mut()) else { return };
+        let Some(read) = self.open.get_mut(&op) else { return };
+        let Some(goal) = &mut read.goal else { return };
+        if ack.is_none() && read.consistency.sloppy && !read.replied && goal.unstored().any(|it| it == node) {
+            read.tally.stalled(node);
+            read.tally.failed(node);
+            ask_stand_ins(read, op, ctx);
+            return self.advance(op, replica, ctx);
+        }
         // Only replicas that were sent the result can have stored it.
         if ack >= Some(Ack::OnDisk) && goal.sent.contains(&node) && !goal.holders.contains(&node) {
             goal.holders.push(node);
@@ -489,10 +496,12 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
         return ctx.send(node, Message::Store { op, key, siblings, early: false });
     }
     ctx.fact(Fact::OwnCopyRepaired);
-    // If this node cannot store the result, the other replicas have to satisfy the quorum.
+    // If this node cannot store the result, other nodes have to satisfy the quorum.
     if let Ok(merged) = replica.merge(&read.key, &goal.siblings, ctx) {
         let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
         replica.reply_when_durable(merged.position, ctx.me(), reply);
+    } else {
+        ctx.send(ctx.me(), Message::Stored { op, ack: None, beside: None });
     }
 }
 

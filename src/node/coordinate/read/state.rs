@@ -144,10 +144,19 @@ impl Read {
             // The merged result exceeds the per-key limits (although no single reply does), so no replica can store it.
             // The client receives the result anyway, because it cannot reconcile the siblings without reading them.
             Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
+            Some(goal) if self.is_enough_for_expiry(goal, ctx) => Some(self.found(goal, ctx)),
             Some(_) => None,
             None if self.tally.missing_keepers().any(|node| ctx.may_respond(node)) => None,
             None => (self.tally.is_hopeless() || self.tally.complete()).then(|| self.failed()),
         }
+    }
+
+    /// Returns whether this node is reading an expired key for itself, and half of the replicas that have replied hold
+    /// the result. Such a read needs every reply, but must not wait for a full disk to store the expired value.
+    fn is_enough_for_expiry(&self, goal: &Goal, ctx: &Context) -> bool {
+        matches!(self.asker, Asker::Peer { node, .. } if node == ctx.me())
+            && self.tally.replicas().count(|node| goal.holders.contains(&node))
+                >= goal.merged.div_ceil(2).max(1)
     }
 
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {

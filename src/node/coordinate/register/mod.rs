@@ -102,8 +102,8 @@ impl Registers {
             return self.ask(key, RoundPhase::Look, ctx);
         }
         // Replicas that have swept a deletion would refuse its ballot, and leave the outcome of the change unclear.
-        let is_swept =
-            |state: &Siblings| state.is_deleted() && state.clock().is_before(replica.store.floor_series());
+        // Even an old value may have been deleted since, through another node.
+        let is_swept = |state: &Siblings| state.clock().is_before(replica.store.floor_series());
         let Some((ballot, state)) = self.hand.take(key).filter(|(_, state)| !is_swept(state)) else {
             return self.ask_for_promises(key, ctx);
         };

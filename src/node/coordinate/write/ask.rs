@@ -102,17 +102,17 @@ pub fn must_catch_up(
     consistency: &Consistency,
     ctx: &Context,
 ) -> Option<Quorum> {
+    let is_behind = || awaits_hints(route, ctx) && certainty(route, ctx) != Certainty::Alone;
     let must = match command {
         Command::Edit { edits } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
             let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
             let needs_latest = |edit: &Edit| edit.removes() || matches!(edit.update, Update::Expire(_));
             edits.iter().any(needs_latest) && route.placement.replicas(route.slot).iter().any(is_usable)
-                || awaits_hints(route, ctx) && certainty(route, ctx) != Certainty::Alone
+                || is_behind()
         }
-        Command::Edit { .. }
-        | Command::Delete { context: None }
-        | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
+        Command::Delete { context: None } => !consistency.sloppy || is_behind(),
+        Command::Edit { .. } | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
         _ => false,
     };
     let replicas = must.then(|| route.replicas())?;

@@ -75,7 +75,17 @@ pub fn number_and_store(
     let basis = Basis::Data(certainty, placement.replicas(slot));
     let kept = store(&stored, request, basis, swept, replica, ctx);
     replica.store.put_back(stored);
-    kept
+    let is_frozen = replica.store.engine.is_full() || replica.store.engine.is_short_of_space();
+    match kept {
+        // These rejections are final, but rest on a copy that no repair can update. Another replica has to decide.
+        Err(
+            Rejection::Unseen
+            | Rejection::Siblings { .. }
+            | Rejection::Large { .. }
+            | Rejection::Actors { .. },
+        ) if is_frozen && placement.replicas(slot).len() > 1 => Err(refuse(StoreError::Full, ctx)),
+        kept => kept,
+    }
 }
 
 fn store(

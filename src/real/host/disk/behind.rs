@@ -5,14 +5,19 @@
 //! Otherwise, the job's final syncs would hand hundreds of megabytes to the device at once, and the commit log's syncs
 //! would have to wait behind them.
 //!
+//! Even a few megabytes delay a log sync by several times its usual duration. While the log's [traffic](LogTraffic) is
+//! light, a job therefore syncs in small steps and waits for each, which costs it about half of the disk's speed.
+//!
 //! Because writes are deferred, a write error may not be reported until a later operation (the next sync at the
 //! latest). This delay is safe, because a job syncs all its tables and discards all of them after any error.
 
 use std::collections::BTreeSet;
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
+use crate::real::host::disk::traffic::LogTraffic;
 
 /// The number of bytes to write with one system call.
 const TRANSFER: usize = 128 << 10;
@@ -20,6 +25,9 @@ const TRANSFER: usize = 128 << 10;
 const SYNC_FROM: usize = 2 << 20;
 /// The number of unsynced bytes at which the job waits for the previous background sync.
 const UNSYNCED_MAX: usize = 8 << 20;
+/// The size of a small step, per microsecond that a sync takes at best. A disk with slow syncs needs larger steps to
+/// reach a useful speed.
+const STEP_BYTES_PER_MICRO: usize = 192;
 
 /// The file that is being written.
 #[derive(Debug)]
@@ -37,11 +45,21 @@ pub struct WriteBehind<D> {
     /// The files that have been written since the last background sync started, and the number of bytes written.
     unsynced: (BTreeSet<FileName>, usize),
     background: Option<JoinHandle<Result<(), DiskError>>>,
+    traffic: LogTraffic,
+    /// The duration of the fastest small step so far.
+    fastest: Option<Duration>,
 }
 
 impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
-    pub fn new(disk: D) -> WriteBehind<D> {
-        WriteBehind { disk, output: None, unsynced: Default::default(), background: None }
+    pub fn new(disk: D, traffic: LogTraffic) -> WriteBehind<D> {
+        WriteBehind {
+            disk,
+            output: None,
+            unsynced: Default::default(),
+            background: None,
+            traffic,
+            fastest: None,
+        }
     }
 
     /// Passes the buffered appends to the disk.
@@ -54,6 +72,9 @@ impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
         self.unsynced.0.insert(output.file);
         self.unsynced.1 += output.bytes.len();
         output.bytes.clear();
+        if self.traffic.is_light(Instant::now()) {
+            return self.sync_step();
+        }
         let is_idle = self.background.as_ref().is_none_or(JoinHandle::is_finished);
         if self.unsynced.1 >= if is_idle { SYNC_FROM } else { UNSYNCED_MAX } {
             self.await_background()?;
@@ -61,6 +82,17 @@ impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
             let sync = move || files.into_iter().try_for_each(|file| disk.sync(SyncTarget::File(file)));
             // If the thread cannot start, the job's own sync does the work.
             self.background = thread::Builder::new().name("job".into()).spawn(sync).ok();
+        }
+        Ok(())
+    }
+
+    /// Syncs the written bytes if they amount to a small step.
+    fn sync_step(&mut self) -> Result<(), DiskError> {
+        let micros = self.fastest.unwrap_or_default().as_micros() as usize;
+        if self.unsynced.1 >= micros.saturating_mul(STEP_BYTES_PER_MICRO).clamp(TRANSFER, SYNC_FROM) {
+            let (began, (files, _)) = (Instant::now(), core::mem::take(&mut self.unsynced));
+            files.into_iter().try_for_each(|file| self.disk.sync(SyncTarget::File(file)))?;
+            self.fastest = Some(began.elapsed().min(self.fastest.unwrap_or(Duration::MAX)));
         }
         Ok(())
     }
@@ -203,7 +235,7 @@ mod tests {
 
     /// Writes each table in blocks and then syncs the first one, as a job does.
     fn write(recorder: &Recorder, content: &[u8]) -> Result<(), DiskError> {
-        let mut disk = WriteBehind::new(recorder.clone());
+        let mut disk = WriteBehind::new(recorder.clone(), LogTraffic::default());
         for table in TABLES {
             for (n, block) in (0..).zip(content.chunks(5000)) {
                 assert_eq!(disk.append(table, block)?, n * 5000);
@@ -221,6 +253,20 @@ mod tests {
         assert!(seen.appends < 2 * (content.len() / TRANSFER + 3), "{}", seen.appends);
         let most = 2 * content.len() / SYNC_FROM + 2;
         assert!((3..=most).contains(&seen.syncs), "{}", seen.syncs);
+    }
+
+    #[test]
+    fn a_job_syncs_in_small_steps_while_clients_write() {
+        let (recorder, traffic) = (Recorder::default(), LogTraffic::default());
+        // A time in the future keeps the traffic recent, however slowly the test runs.
+        let later = Instant::now() + Duration::from_secs(600);
+        (0..999).for_each(|millis| traffic.note_append(1, later + Duration::from_millis(millis)));
+        let mut disk = WriteBehind::new(recorder.clone(), traffic);
+        let mut append = || disk.append(TABLES[0], &std::vec![7; TRANSFER]).map(drop);
+        assert_eq!((0..64).try_for_each(|_| append()), Ok(()));
+        assert!(lock(&recorder.0).syncs > 32);
+        lock(&recorder.0).next_sync = Some(DiskError::Io);
+        assert_eq!(append(), Err(DiskError::Io));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use std::vec::Vec;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::open::lock;
+use crate::real::host::disk::traffic::LogTraffic;
 
 /// How long the node waits for an append or a probe.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -34,6 +35,7 @@ pub struct Impatient {
     disk: RealDisk,
     calls: Sender<Call>,
     backlog: Arc<Backlog>,
+    pub traffic: LogTraffic,
 }
 
 #[derive(Debug, Default)]
@@ -77,7 +79,7 @@ impl Impatient {
                 shared.calls.fetch_sub(1, Ordering::Release);
             }
         })?;
-        Ok(Impatient { disk, calls, backlog })
+        Ok(Impatient { disk, calls, backlog, traffic: LogTraffic::default() })
     }
 
     fn is_idle(&self) -> bool {
@@ -137,6 +139,9 @@ impl Disk for Impatient {
         if !is_appended_to(file) {
             // The queued removals may free the space that a new table needs.
             return self.settled()?.append(file, data);
+        }
+        if file.kind == FileKind::Wal {
+            self.traffic.note_append(data.len(), Instant::now());
         }
         let (mut expected, is_idle) = (lock(&self.backlog.expected), self.is_idle());
         expected.is_late &= !is_idle;

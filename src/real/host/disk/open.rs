@@ -183,7 +183,8 @@ impl OpenFile {
         if self.is_log {
             drop(self.flush()?);
         }
-        let left = self.len().saturating_sub(offset);
+        // Only a log has padding to hide. A table may have grown, because an operator was still copying it back.
+        let left = if self.is_log { self.len() } else { i64::MAX as u64 }.saturating_sub(offset);
         let wanted = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let buffer = &mut buffer[..wanted];
         let mut read = 0;

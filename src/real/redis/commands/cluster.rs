@@ -14,6 +14,7 @@ use crate::real::host::topology::{ClientEnd, SlotRange, Topology};
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::{bulks, wrong_number};
 use crate::real::redis::handle::Handle;
+use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 use crate::real::redis::spec::{NONE, Spec};
 use crate::real::redis::task::Task;
@@ -72,7 +73,7 @@ fn show(reply: fn(Topology) -> Value) -> Action {
 
 /// Returns an action that lists up to `max` keys in a slot and formats them with `reply`.
 fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
-    Action::Task(Task::new(None, Vec::new(), async move |node: Handle| {
+    Action::Task(Task::new(None, [Touch::all(false)].into(), async move |node: Handle| {
         let mut found = Vec::new();
         let mut from = Some((slot, Bytes::default()));
         while let Some(place) = from.filter(|place| place.0 == slot && found.len() < max) {

@@ -32,8 +32,8 @@ pub mod sets;
 pub mod strings;
 
 /// The compatibility note for commands that return the number of changed fields or keys.
-const BOTH: &str = "The returned count comes from a single replica: if two clients make the same change at the same \
-                    moment, both replies can count it.";
+const BOTH: &str = "The returned count comes from a single replica, which may be out of date unless the consistency \
+                    is `quorum`. If two clients make the same change at the same moment, both replies can count it.";
 
 fn edit(field: Option<&[u8]>, update: Update) -> Edit {
     Edit { field: field.map(Bytes::new), update }

@@ -301,6 +301,8 @@ mod tests {
             ("return dofile('/etc/passwd')", "dofile"),
             ("return os.time()", "os"),
             ("local limit = 1 return limt", "nonexistent global variable 'limt'"),
+            ("return ('a'):rep(5e5):gsub('.', {})", "the script"),
+            ("collectgarbage('setpause', 7) error('pause ' .. collectgarbage('setpause', 7))", "pause 0"),
             ("a = 10", "readonly"),
             ("return {double = 1.5}", "cannot return a double"),
             ("#!lua flags=no-writes\nreturn 1", "no-writes"),

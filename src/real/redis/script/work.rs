@@ -36,9 +36,15 @@ const CHECKED: [(&str, &str, Check); 8] = [
     }),
 ];
 
-/// Gives `sort` a comparator in Lua, so that the time limit can interrupt it, and points `gfind` at the checked
-/// `gmatch`.
-const OTHERS: &str = "local sort = table.sort
+/// Gives `sort` a comparator and `gsub` a table lookup in Lua, so that the time limit can interrupt them. Hides the
+/// collector's settings, which can make every allocation slow. Points `gfind` at the checked `gmatch`.
+const OTHERS: &str = "local sort, gsub, collect, type = table.sort, string.gsub, collectgarbage, type
+    collectgarbage = function(what)
+        return (what == nil or what == 'collect' or what == 'count') and collect(what) or 0
+    end
+    string.gsub = function(text, pattern, with, ...)
+        return gsub(text, pattern, type(with) == 'table' and function(key) return with[key] end or with, ...)
+    end
     table.sort = function(all, is_less) return sort(all, is_less or function(a, b) return a < b end) end
     string.gfind = string.gmatch";
 

@@ -28,7 +28,12 @@ const EXPIRY_WAITS: Duration = Duration::from_secs(1_800);
 /// Checks that a sloppy request involves a node that is known to keep hints for the key's replicas, if there is one.
 pub fn asks_keepers(it: &Transcript, round: &RoundTrip, node: &Subject) -> Option<Finding> {
     let (core, key) = (node.node, &it.key);
-    if !core.knows_keepers() || !it.consistency(node)?.sloppy || it.has_moved {
+    // A node that notices its own pause drops its suspicions, but only after it has handled the request.
+    if !core.knows_keepers()
+        || !it.consistency(node)?.sloppy
+        || it.has_moved
+        || node.has_reported(Fact::PauseNoticed)
+    {
         return None;
     }
     let replicas = core.replicas(key);

@@ -8,6 +8,8 @@ use toml::{Table, Value};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::Duration;
 
+pub const ZONES: [&str; 3] = ["a", "b", "c"];
+
 /// Returns true with a probability of `share` percent.
 pub fn percent(stream: &mut Stream, share: u32) -> bool {
     stream.chance(Ppm(share * 10_000))

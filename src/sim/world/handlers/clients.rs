@@ -24,6 +24,10 @@ impl World {
         let client = |place| Client::new(first + place, group, place, &plan, self.seed);
         self.clients.extend((0..plan.count).map(client));
         let mut scenario = Scenario::clone(&self.scenario);
+        if self.calm {
+            // The calm may have begun early, and the clients that it has stopped must not resume.
+            scenario.clients.iter_mut().for_each(|other| other.stop = other.stop.min(self.now));
+        }
         scenario.clients.push(plan);
         self.scenario = Arc::new(scenario);
         (self.calm, self.has_new_clients) = (false, true);

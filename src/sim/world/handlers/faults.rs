@@ -10,6 +10,7 @@ use crate::node::cluster::plan::Orders;
 use crate::node::input::Input;
 use crate::sim::world::World;
 use crate::sim::world::disk;
+use crate::sim::world::disk::Unsynced;
 use crate::sim::world::disk::{Asked, DiskFault};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
@@ -261,6 +262,10 @@ impl World {
 
     pub(super) fn begin_calm(&mut self) {
         self.calm = true;
+        // A copy that is healed earlier keeps all its nodes.
+        if self.now >= Instant::ZERO + self.scenario.duration {
+            self.casualties.clone_from(&self.scenario.casualties);
+        }
         self.waiting_aims.clear();
         self.network.calm();
         self.clients.iter_mut().for_each(Client::stop);
@@ -273,6 +278,8 @@ impl World {
             self.strike(node);
             if !self.hosts[node].is_up() {
                 self.start(node);
+            } else if self.casualties.contains(&node) {
+                self.crash(node, Unsynced::Lost);
             }
         }
         // An order is lost if its recipient stops. The operator notices and reissues the order.

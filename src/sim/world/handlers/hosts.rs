@@ -22,6 +22,9 @@ use crate::storage::JobId;
 impl World {
     /// Starts a node that is not running. Returns whether it started successfully.
     pub(super) fn start(&mut self, node: usize) -> bool {
+        if self.casualties.contains(&node) {
+            return false;
+        }
         self.apply_configuration(node);
         self.assign_address(node);
         let opened = self.hosts[node].open(self.now, self.scratch.outbox());

@@ -4,9 +4,9 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::stage::{FORMED, Stage, ZONES};
+use super::stage::{FORMED, Stage};
 use crate::sim::scenario::swarm::draft::Draft;
-use crate::sim::scenario::swarm::draws::{log, pick};
+use crate::sim::scenario::swarm::draws::{ZONES, log, pick};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handicap {

@@ -2,7 +2,6 @@
 
 /// The time by which the cluster has formed, and the clients start.
 pub const FORMED: u64 = 500;
-pub const ZONES: [&str; 3] = ["a", "b", "c"];
 
 /// The properties of a drill that all its parts depend on.
 pub struct Stage {

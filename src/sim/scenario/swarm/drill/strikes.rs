@@ -4,10 +4,10 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::stage::{FORMED, Stage, ZONES};
+use super::stage::{FORMED, Stage};
 use crate::base::rng::Stream;
 use crate::sim::scenario::swarm::draft::Draft;
-use crate::sim::scenario::swarm::draws::{log, percent, pick};
+use crate::sim::scenario::swarm::draws::{ZONES, log, percent, pick};
 
 /// The frames that carry a write to a replica.
 const COPIES: [&str; 3] = ["store", "hint", "register"];

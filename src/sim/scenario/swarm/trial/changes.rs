@@ -5,10 +5,9 @@ use std::vec::Vec;
 use std::{format, vec};
 
 use crate::base::rng::Stream;
-use crate::sim::scenario::swarm::draws::{log, percent, pick};
+use crate::sim::scenario::swarm::draws::{ZONES, log, percent, pick};
 use crate::sim::scenario::swarm::trial::setup::{TrialSetup, fill, mixed, names};
 
-const ZONES: [&str; 3] = ["a", "b", "c"];
 /// The time that one change may take before the next begins.
 const APART: u64 = 15_000;
 
