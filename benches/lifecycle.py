@@ -3,6 +3,7 @@
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
+    benches/lifecycle.py reclaim [KEYS]    the latency of clients while the data that a join has moved is removed
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
     benches/lifecycle.py expire [KEYS]     the time to remove keys that expire together, and the effect on clients
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
@@ -155,6 +156,19 @@ def join(keys=300_000, value_bytes=1000):
     print("while the moved data is removed:", p99([result(bench(*load))], 5))
 
 
+def reclaim(keys=50_000, value_bytes=10_000):
+    form(3)
+    data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
+    result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
+    time.sleep(10)
+    start(3)
+    until(is_settled)
+    report = result(bench(*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "40s"))
+    for kind in "read", "write":
+        print(kind, *(f"{name} {report['latency_ns'][kind][name] / 1e6:.1f} ms" for name in ("p50", "p99", "max")))
+    print(sum(info(number, "fact_reclamation_started") for number in running), "reclamations started")
+
+
 def info(number, name):
     found = re.search(rf"\b{name}:(\d+)".encode(), ask(number, "INFO everything") or b"")
     return int(found[1]) if found else 0
@@ -259,7 +273,7 @@ def stalls(seconds=30):
                   f"longest {took['max'] / 1e6:.0f} ms, errors: {total['errors']}", flush=True)
 
 
-parts = {"restart": restart, "join": join, "repair": repair, "expire": expire, "stop": stop, "stalls": stalls}
+parts = {part.__name__: part for part in (restart, join, reclaim, repair, expire, stop, stalls)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

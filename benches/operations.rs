@@ -247,6 +247,8 @@ fn is_of_an_operation(message: &Message) -> bool {
         message,
         Message::Gossip(_)
             | Message::Leavers(_)
+            | Message::TimeWanted(_)
+            | Message::Time(..)
             | Message::Notices(_)
             | Message::Attested(..)
             | Message::Exchange(_)

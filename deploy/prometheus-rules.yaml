@@ -68,6 +68,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One slot is overloading its replicas, so more nodes will not help. See `kvnode cluster status`."
+      - alert: KvnodeClockWrong
+        expr: kvnode_clock_error_seconds != 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value }} s, so keys expire at the wrong time."
+      - alert: KvnodeReplicasLacking
+        expr: max(kvnode_replicas_lacking) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Keys have fewer replicas than `n`. Add machines, and check that each has its own `host` setting."
       - alert: KvnodeSweepOverdue
         expr: max(kvnode_sweep_overdue) > 0
         labels: { severity: warning }

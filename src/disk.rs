@@ -174,6 +174,9 @@ pub trait Disk {
     /// Syncs `target`, blocking until the sync completes. The node calls this method only during startup and shutdown,
     /// when replacing one of its small files (such as its identity) or its manifest, and before joining another
     /// cluster. The driver runs all other syncs in the background.
+    ///
+    /// During a shutdown, the node repeats the background syncs whose results it has not received. If such a sync of a
+    /// file has failed, its repetition must fail too.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 
     /// Discards any cached contents of a synced file, so that the next reads come from the device.

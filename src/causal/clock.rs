@@ -482,4 +482,14 @@ mod tests {
         assert!(of(SHORT_MAX + 1, |dot| dot) && !of(SHORT_MAX, |dot| dot));
         assert!(!of(SHORT_MAX + 1, Dot::renumbered));
     }
+
+    #[test]
+    fn a_cloud_may_reach_its_limit_but_not_exceed_it() {
+        let dot = |node| Dot {
+            actor: Actor { node: NodeId(node as u64), epoch: 0 },
+            counter: base_of_series(1, 0) + 9,
+        };
+        let is_valid = |dots| Clock { cloud: (0..dots).map(dot).collect(), ..Clock::EMPTY }.is_valid();
+        assert_eq!([ACTORS_MAX, ACTORS_MAX + 1].map(is_valid), [true, false]);
+    }
 }

@@ -244,7 +244,11 @@ pub fn main() -> ExitCode {
 
 fn serve(typed: Serve) -> ExitCode {
     match Settings::from(typed.given).load(config::read) {
-        Ok(config) => finish(serve::run(&config, || signal::stop(typed.until_eof))),
+        Ok(config) => match serve::run(&config, || signal::stop(typed.until_eof)) {
+            // A duplicate that a supervisor kept restarting would take the original's place during its next restart.
+            Err(error) if error.is_duplicate() => refuse(&format!("kvnode: {error}")),
+            ended => finish(ended),
+        },
         Err(report) => refuse(&report),
     }
 }

@@ -30,3 +30,18 @@ impl Links {
         self.0.get(&node).is_some_and(|&count| count > UNANSWERED_MAX)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_is_broken_after_seven_unanswered_requests() {
+        let mut links = Links::default();
+        let needed = (1..99).find(|_| {
+            links.asked(NodeId(2));
+            links.is_broken(NodeId(2))
+        });
+        assert_eq!(needed, Some(7));
+    }
+}

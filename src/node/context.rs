@@ -5,15 +5,16 @@
 
 use alloc::collections::VecDeque;
 
-use crate::base::id::{Generation, NodeId, OpId, Zone};
+use crate::base::id::{Generation, NodeId, OpId, Slot, Zone};
 use crate::base::rng::Stream;
-use crate::base::time::{Duration, Instant, Now};
+use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::disk::Disk;
 use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
+use crate::node::clocks::{PeerClocks, TimeQuestion, can_tell_time};
 use crate::node::config::Config;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
@@ -44,6 +45,7 @@ pub struct Shared {
     pub meter: LoadMeter,
     pub responses: Responses,
     pub arrivals: Arrivals,
+    pub clocks: PeerClocks,
     /// Messages from this node to itself. The queue is always empty between steps.
     pub own: VecDeque<Message>,
 }
@@ -56,7 +58,8 @@ impl Shared {
         placement: Option<&'a Placement>,
         env: &'a mut Env,
     ) -> Context<'a> {
-        let Shared { config, identity, rng, timers, ops, clients, meter, responses, arrivals, own } = self;
+        let Shared { config, identity, rng, timers, ops, clients, meter, responses, arrivals, clocks, own } =
+            self;
         let (now, disk, out) = (env.now, &mut *env.disk, &mut *env.out);
         Context {
             config,
@@ -70,6 +73,7 @@ impl Shared {
             meter,
             responses,
             arrivals,
+            clocks,
             own,
             now,
             disk,
@@ -95,6 +99,7 @@ pub struct Context<'a> {
     pub responses: &'a mut Responses,
     /// The writes that other nodes have forwarded to this node.
     pub arrivals: &'a mut Arrivals,
+    pub clocks: &'a mut PeerClocks,
     /// Messages from this node to itself.
     pub own: &'a mut VecDeque<Message>,
     pub now: Now,
@@ -239,7 +244,7 @@ impl Context<'_> {
     }
 
     /// Pings the members whose [idle links](crate::node::idle_links) seem slow, and starts to time the replies of the
-    /// members that this node has just `asked` for gossip.
+    /// members that this node has just `asked` for gossip. Also compares clocks with those members.
     pub fn watch_links(&mut self, asked: &[NodeId]) {
         let now = self.now.mono;
         for node in self.responses.late_links(self.view, self.config.consistency.timeout, now) {
@@ -249,6 +254,26 @@ impl Context<'_> {
         for &node in asked {
             self.responses.idle.note_gossip(node, self.view.generation(node), now);
         }
+        self.compare_clocks(asked);
+    }
+
+    /// Asks this round's gossip `partners` for the time if a comparison is due.
+    fn compare_clocks(&mut self, partners: &[NodeId]) {
+        let Some(question) = self.clocks.round(self.view, self.config, self.now) else {
+            return;
+        };
+        self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
+        for &node in partners.iter().filter(|&&node| can_tell_time(node, self.view, self.config)) {
+            self.send(node, Message::TimeWanted(question));
+        }
+    }
+
+    pub fn tell_time(&mut self, to: NodeId, question: TimeQuestion) {
+        self.send(to, Message::Time(question, self.now.wall));
+    }
+
+    pub fn note_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime) {
+        self.clocks.hear(from, question, wall, self.view, self.now.mono);
     }
 
     /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not
@@ -273,6 +298,17 @@ impl Context<'_> {
     /// Assigns a number to a query issued on behalf of in-flight operations. The query has no deadline of its own.
     pub fn begin_question(&mut self) -> OpId {
         self.ops.next()
+    }
+
+    /// Returns how long to wait for the replicas of `slot`: the `usual` time, or longer if slow disks or distant zones
+    /// require it. Otherwise, stand-ins would keep replacing healthy replicas, and reads would miss writes.
+    pub fn patience(&self, slot: Slot, usual: Duration) -> Duration {
+        let Some(placement) = self.placement else { return usual };
+        let zone = self.zone();
+        let is_remote = |node| placement.member(node).is_some_and(|member| member.site.zone != *zone);
+        let remote =
+            placement.replicas(slot).iter().copied().filter(|&node| is_remote(node) && self.usable(node));
+        usual.max(self.responses.least_patience(remote, self.config.consistency.timeout))
     }
 
     /// Sets a timer that fires if an operation is still pending after `patience`. Returns the timer's expiry time.

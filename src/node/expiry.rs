@@ -132,12 +132,13 @@ impl ExpiredKeys {
         reads
     }
 
-    /// Returns whether the wall clock has recently jumped forwards, so that live values may appear to have expired.
+    /// Returns whether live values may appear to have expired, because the wall clock has recently jumped forwards or
+    /// may be ahead of the peers' clocks.
     fn is_clock_ahead(&mut self, ctx: &mut Context) -> bool {
         let was_in_doubt = self.clock.is_in_doubt();
         let steady = self.clock.read(ctx.now, ctx.config.clock_skew_max);
         ctx.out.facts.extend((self.clock.is_in_doubt() && !was_in_doubt).then_some(Fact::ClockJumped));
-        steady < ctx.now.wall
+        steady < ctx.now.wall || ctx.clocks.may_be_ahead(ctx.view, ctx.config, ctx.now)
     }
 
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.

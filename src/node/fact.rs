@@ -278,6 +278,8 @@ facts! {
     ClockSetBack = "clock_set_back",
     /// A node's wall clock jumped. After a forward jump, the node pauses the deletion of expired keys.
     ClockJumped = "clock_jumped",
+    /// A node's wall clock has differed from those of most of its peers by more than `clock_skew_max` for a while.
+    ClockWrong = "clock_wrong",
     /// A replica received data that it already had.
     DataKnown = "data_known",
     /// A hint was dropped or rejected because the node's hints had reached their total size limit.

@@ -310,7 +310,7 @@ pub fn propose(
         adopt(&history, shared, cluster, at, env)?;
         env.out.facts.extend((cluster.layout() == history.id()).then_some(Fact::LayoutForced));
     }
-    cluster.weigh_load(shared.identity.node, &mut shared.meter, &shared.config, env);
+    cluster.weigh_load(shared, env);
     let is_silent = |node, life| shared.responses.is_silent(node, life, env.now.mono);
     let messages = cluster.propose(&shared.identity, &shared.config, &is_silent);
     // The voters learn of a pause along with the change, because this node may stop right after the decision.

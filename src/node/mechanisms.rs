@@ -137,6 +137,8 @@ impl Mechanisms {
             Message::Gossip(_)
             | Message::Attested(..)
             | Message::Notices(_)
+            | Message::TimeWanted(_)
+            | Message::Time(..)
             | Message::LayoutWanted
             | Message::Layouts(_)
             | Message::Decision(_) => {

@@ -9,11 +9,12 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{NodeId, OpId};
 use crate::base::limits::{KEY_MAX, MEMBERS_MAX, SIBLINGS_BYTES_MAX, VALUE_MAX};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
 use crate::member::gossip::Gossip;
 use crate::member::notices::Notices;
+use crate::node::clocks::{CLOCKS_SINCE, TimeQuestion};
 use crate::node::cluster::decision::Decision;
 use crate::node::cluster::testimony::{self, Testimony};
 use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
@@ -136,6 +137,9 @@ pub enum Message {
     Tagged(OpId, Box<Exchange>),
     /// "Your sweeps must wait for the hints of these former members, each of which has been silent for this long."
     Leavers(Vec<(NodeId, Duration)>),
+    /// "What time does your wall clock show?"
+    TimeWanted(TimeQuestion),
+    Time(TimeQuestion, WallTime),
 }
 
 /// The data that one node holds for a key.
@@ -154,6 +158,11 @@ pub enum Held {
 const _: () = assert!(size_of::<Message>() <= 64, "messages are moved by value, so they must be small");
 
 impl Message {
+    /// Returns gossip with an empty testimony.
+    pub fn unattested(gossip: Box<Gossip>) -> Message {
+        Message::Attested(gossip, Testimony::default())
+    }
+
     /// Returns a message that is part of a Merkle comparison or refetch.
     pub fn exchange(exchange: Exchange) -> Message {
         Message::tagged(None, exchange)
@@ -177,6 +186,7 @@ impl Message {
             Message::Ping(_) | Message::Pong(_) => Some(PINGS_SINCE),
             Message::Tagged(..) => Some(TAGS_SINCE),
             Message::Leavers(_) => Some(LEAVERS_SINCE),
+            Message::TimeWanted(_) | Message::Time(..) => Some(CLOCKS_SINCE),
             Message::Exchange(page) => {
                 matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
                     .then_some(FLOORS_SINCE)
@@ -217,6 +227,8 @@ impl Message {
             | Message::Stopping
             | Message::Notices(_)
             | Message::Leavers(_)
+            | Message::TimeWanted(_)
+            | Message::Time(..)
             | Message::Layouts(_)
             | Message::Decision(_)
             | Message::Exchange(_)
@@ -299,6 +311,8 @@ impl Message {
             | Message::DeadlineWanted { .. }
             | Message::Ping(_)
             | Message::Pong(_)
+            | Message::TimeWanted(_)
+            | Message::Time(..)
             | Message::Forwarded { .. } => true,
         }
     }

@@ -20,6 +20,7 @@
 
 pub mod arrivals;
 pub mod cleanup;
+pub mod clocks;
 pub mod cluster;
 pub mod config;
 pub mod consistency;

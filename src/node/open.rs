@@ -8,6 +8,7 @@ use crate::base::rng::Stream;
 use crate::disk::DiskError;
 use crate::member::meter::LoadMeter;
 use crate::node::arrivals::Arrivals;
+use crate::node::clocks::PeerClocks;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::notes::Notes;
 use crate::node::config::{Config, ConfigError};
@@ -95,6 +96,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         meter: LoadMeter::default(),
         responses: Responses::default(),
         arrivals: Arrivals::default(),
+        clocks: PeerClocks::default(),
         own: VecDeque::new(),
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);

@@ -33,6 +33,11 @@ const LARGE: usize = 128 << 10;
 const COPY_PATIENCE: Duration = Duration::from_millis(50);
 /// The number of round trips that must fit into a request's timeout: a query, the write, and its second round.
 const ROUND_TRIPS: u64 = 3;
+/// The assumed round trip to a node in another zone until it has been measured.
+const DISTANCE_UNKNOWN: Duration = Duration::from_millis(80);
+/// The number of usual syncs that a request waits for. A replica may have to finish one sync before it starts the next,
+/// and a change to a register takes two such steps.
+const SYNCS: u64 = 6;
 /// The number of writes needed to earn one token.
 const WRITES_PER_TOKEN: u32 = 20;
 /// The maximum number of tokens that a coordinator can accumulate.
@@ -66,6 +71,8 @@ pub struct Responses {
     probes: BTreeMap<NodeId, (OpId, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
+    /// How long this node's syncs usually take. Its peers probably have similar disks.
+    usual_sync: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -91,6 +98,7 @@ impl Default for Responses {
             silent: BTreeMap::new(),
             probes: BTreeMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
+            usual_sync: Duration::ZERO,
         }
     }
 }
@@ -117,6 +125,31 @@ impl Responses {
         self.writes.patience().saturating_mul(1 + (bytes / LARGE) as u64)
     }
 
+    /// Records the duration of one of this node's own syncs. The small steps make the estimate follow the median.
+    pub fn note_sync(&mut self, took: Duration) {
+        let (usual, step) = (self.usual_sync.0, self.usual_sync.0.div_ceil(8));
+        self.usual_sync =
+            if usual == 0 { took } else { Duration(took.0.clamp(usual - step, usual.saturating_add(step))) };
+    }
+
+    /// Returns the time that healthy replicas may need, of which the `remote` ones are in other zones. The median
+    /// response time does not show it: only some reads wait for a sync, or take a second round trip for a full copy.
+    pub fn least_patience(&self, remote: impl Iterator<Item = NodeId>, timeout: Duration) -> Duration {
+        let distance = |node| {
+            [self.reads.distance(node), self.writes.distance(node)].into_iter().filter(|it| it.0 > 0).min()
+        };
+        let network = remote
+            .map(|node| distance(node).unwrap_or(DISTANCE_UNKNOWN))
+            .max()
+            .unwrap_or_default()
+            .saturating_mul(ROUND_TRIPS);
+        Duration(network.0.saturating_add(self.disk_patience().0)).min(timeout.divided(ROUND_TRIPS))
+    }
+
+    fn disk_patience(&self) -> Duration {
+        self.usual_sync.saturating_mul(SYNCS)
+    }
+
     /// Returns how long a read waits for a full copy before requesting one from another replica.
     pub fn copy_patience(&self) -> Duration {
         self.reads.p99().unwrap_or(COPY_PATIENCE)
@@ -129,7 +162,8 @@ impl Responses {
 
     /// Returns whether `node` is so far behind that it should not be the home of a register.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
-        self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
+        let is_behind = self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now);
+        is_behind && self.lag(node, now) > self.disk_patience()
     }
 
     /// Returns whether `node` has responded to any request since the given time.
@@ -267,6 +301,18 @@ mod tests {
 
     fn at(millis: u64) -> Instant {
         Instant::ZERO + Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn patience_allows_for_slow_disks_and_distant_zones_but_not_for_a_single_stall() {
+        let (mut responses, millis) = (Responses::default(), Duration::from_millis);
+        responses.reads.note(NodeId(2), Instant::ZERO, Instant::ZERO + millis(70));
+        let mut after = |sync, remote: Option<NodeId>, timeout| {
+            responses.note_sync(millis(sync));
+            responses.least_patience(remote.into_iter(), millis(timeout)).as_millis()
+        };
+        assert_eq!([16, 9000, 0].map(|sync| after(sync, None, 2000)), [96, 108, 94]);
+        assert_eq!([2000, 300].map(|timeout| after(16, Some(NodeId(2)), timeout)), [306, 100]);
     }
 
     #[test]

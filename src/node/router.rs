@@ -129,13 +129,13 @@ impl Node {
     fn on_message(&mut self, sender: Sender, message: Message, env: &mut Env) {
         let from = sender.node;
         match message {
-            Message::Gossip(gossip) => {
-                self.on_message(sender, Message::Attested(gossip, Default::default()), env);
-            }
+            Message::Gossip(gossip) => self.on_message(sender, Message::unattested(gossip), env),
             Message::Attested(gossip, testimony) => self.follow(env, |shared, cluster, at, env| {
                 life::on_gossip(sender, (&gossip, &testimony), shared, cluster, at, env)
             }),
-            Message::Notices(notices) => self.cluster.scaling.hear(&notices, &self.shared.config, env),
+            Message::Notices(notices) => self.cluster.scaling.hear(&notices, &self.shared, env),
+            Message::TimeWanted(question) => self.act(env, |_, ctx| ctx.tell_time(from, question)),
+            Message::Time(question, wall) => self.act(env, |_, ctx| ctx.note_time(from, question, wall)),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),

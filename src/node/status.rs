@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::base::id::{Address, Generation, NodeId, Slot};
 use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
-use crate::member::gossip::Standing;
+use crate::member::gossip::{Standing, TransferProgress};
 use crate::member::load::Load;
 use crate::member::meter::Signals;
 use crate::node::cluster::force;
@@ -48,6 +48,8 @@ pub struct Status {
     /// How long `nodes_wanted` will continue to ignore the load because an operator has changed the layout.
     pub scaling_pause: Duration,
     pub sweep_wait: SweepWait,
+    /// How far this node's wall clock is ahead of its peers' clocks; zero if it is within `clock_skew_max`.
+    pub clock_error_millis: i64,
 }
 
 impl Status {
@@ -173,18 +175,17 @@ impl Look<'_> {
             hot_slots: cluster.scaling.hot_slots().collect(),
             scaling_pause: cluster.scaling.pause_left(),
             sweep_wait: at.repair.sweep.wait(),
+            clock_error_millis: shared.clocks.error_millis(),
         }
     }
 
-    /// Returns whether a member has taken the place and the address of `old`, which may not be suspected yet.
+    /// Returns whether a live member has taken the place and the address of `old`, which may not be suspected yet.
     fn is_replaced(self, old: &MemberStatus) -> bool {
         let layout = self.placement().map(Placement::layout).filter(|layout| layout.is_lost(old.node));
         layout.is_some_and(|it| {
-            self.cluster
-                .view()
-                .members()
-                .iter()
-                .any(|(new, _)| new.address == old.address && it.member(new.node).is_some())
+            self.cluster.view().members().iter().any(|(new, _)| {
+                new.address == old.address && it.member(new.node).is_some() && self.is_usable(new.node)
+            })
         })
     }
 
@@ -311,6 +312,15 @@ impl Look<'_> {
     /// Returns whether this node expects `node` to respond.
     pub fn is_usable(self, node: NodeId) -> bool {
         node == self.shared.identity.node || self.cluster.view().usable(node)
+    }
+
+    /// Returns whether this node can count on `node` for reads. A node that is rebuilding its disk refuses them, but
+    /// one with a damaged table refuses only a few.
+    pub fn answers_reads(self, node: NodeId) -> bool {
+        let view = self.cluster.view();
+        let is_rebuilding = view.standing(node).transfer != Some(TransferProgress::DAMAGED)
+            && self.placement().is_some_and(|placement| plan::is_restoring(node, placement, view));
+        self.is_usable(node) && !self.cluster.links.is_broken(node) && !is_rebuilding
     }
 
     /// Returns whether this node has been removed from the cluster.

@@ -16,6 +16,7 @@ use crate::member::gossip::{Card, Gossip, News, Standing};
 use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
+use crate::node::clocks::PeerClocks;
 use crate::node::config::Config;
 use crate::node::context::{Context, OpNumbers, Shared};
 use crate::node::identity::{Identity, Memory};
@@ -82,6 +83,7 @@ impl Bench {
             meter: LoadMeter::default(),
             responses: Responses::default(),
             arrivals: Arrivals::default(),
+            clocks: PeerClocks::default(),
             own: VecDeque::new(),
             config,
             identity,

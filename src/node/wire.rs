@@ -38,7 +38,7 @@ use crate::ring::layout::LayoutId;
 pub const HEADER: usize = 48;
 const MAGIC: [u8; 2] = *b"kv";
 /// This build's protocol version.
-pub const VERSION: u8 = 27;
+pub const VERSION: u8 = 28;
 /// The oldest protocol version that this build is compatible with.
 pub const OLDEST: u8 = VERSION - 1;
 const SUM_AT: usize = 40;

@@ -203,3 +203,12 @@ fn read_decisions_match_the_table() {
         assert_eq!(tally.complete(), end == "complete", "{events}");
     }
 }
+
+#[test]
+fn a_read_reports_the_keepers_that_have_not_answered() {
+    let (replicas, demands, ..) = request(lines(READS).next().expect("a line").0);
+    let mut tally = ReadTally::new(replicas, demands);
+    (91..=93).for_each(|keeper| tally.ask_keeper(NodeId(keeper), None, |_| true));
+    tally.answered(NodeId(91));
+    assert_eq!(tally.unheard(), 2);
+}

@@ -220,11 +220,6 @@ impl Need {
     pub(super) fn met(&self, have: Mask) -> bool {
         self.0.iter().all(|one| one.met(have))
     }
-
-    /// Returns whether every replica set has at least one response in `have`.
-    pub(super) fn has_begun(&self, have: Mask) -> bool {
-        self.0.iter().all(|one| one.groups.iter().any(|group| group.members & have != 0))
-    }
 }
 
 impl Threshold {
@@ -352,7 +347,7 @@ mod tests {
         let replicas = Replicas::new(3, &zone, nodes).in_sets(&[0b1110, 0b0111]);
         let quorum = replicas.need(Level::Quorum).expect("the level is satisfiable");
         check(&quorum, &[0b0110, 0b1101, 0b1011], &[0b1001, 0b0011, 0b1100, 0]);
-        assert!(quorum.has_begun(0b0010) && quorum.has_begun(0b1001) && !quorum.has_begun(0b1000));
+
         check(&replicas.need(Level::One).expect("the level is satisfiable"), &[0b0010, 0b1001], &[0b1000]);
     }
 

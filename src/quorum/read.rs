@@ -213,7 +213,7 @@ impl ReadTally {
     /// either from enough replicas or from all reachable replicas. Responses from keepers alone prove nothing.
     pub fn can_deny(&self) -> bool {
         let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered));
-        let has_begun = self.demands.iter().all(|demand| demand.need.has_begun(self.answered));
+        let has_begun = self.replicas.fewest(self.answered) > 0;
         is_enough || (has_begun && self.pending() & !self.silent == 0)
     }
 

@@ -1,5 +1,5 @@
 //! [`Pins`]: the slots whose replicas a layout names explicitly, because following the ring would have moved data
-//! needlessly.
+//! needlessly or put too many of them into one zone.
 
 use core::ops::Range;
 

@@ -17,6 +17,8 @@ pub struct Spread {
     width: usize,
     /// The number of zones that the replicas of a slot span.
     span: usize,
+    /// The most replicas of a slot that one zone may hold.
+    per_zone: usize,
 }
 
 impl Spread {
@@ -27,7 +29,23 @@ impl Spread {
             (*in_zone.entry(&site.zone).or_insert(index), host)
         };
         let (zones, hosts) = (0..).zip(sites).map(number).unzip();
-        Spread { zones, hosts, width, span: width.min(in_zone.len()) }
+        Spread { zones, hosts, width, span: width.min(in_zone.len()), per_zone: width }
+    }
+
+    /// Adds the rule that a majority of the replicas survives the loss of any zone, if there are enough hosts for it.
+    /// The ring alone may put three of five replicas into one of three zones.
+    pub fn surviving_a_zone(self) -> Spread {
+        let (minority, mut hosts) = (self.width.saturating_sub(1) / 2, BTreeMap::<u32, usize>::new());
+        for (_, &first) in (0..).zip(&self.hosts).filter(|&(member, &first)| member == first) {
+            *hosts.entry(self.zones[first as usize]).or_default() += 1;
+        }
+        let room: usize = hosts.values().map(|&count| count.min(minority)).sum();
+        Spread { per_zone: if room >= self.width { minority } else { self.width }, ..self }
+    }
+
+    /// Returns how many of the `others` are in the zone of `member`.
+    fn neighbours(&self, member: u32, others: &[u32]) -> usize {
+        others.iter().filter(|&&other| self.zones[other as usize] == self.zones[member as usize]).count()
     }
 
     /// Returns whether `members` may be the replicas of a slot.
@@ -39,6 +57,7 @@ impl Spread {
             && members.iter().all(|&member| (member as usize) < self.hosts.len())
             && distinct(&self.hosts) == self.width
             && distinct(&self.zones) == self.span
+            && members.iter().all(|&member| self.neighbours(member, members) <= self.per_zone)
     }
 
     /// Returns the first members of `walk` that may be the replicas of a slot. Members in distinct zones come first.
@@ -53,7 +72,7 @@ impl Spread {
             }
             if !is_represented(member, &chosen, &self.zones) {
                 chosen.push(member);
-            } else if sharing.len() < self.width {
+            } else if sharing.len() < self.width && 1 + self.neighbours(member, &sharing) < self.per_zone {
                 sharing.push(member);
             }
         }

@@ -5,6 +5,8 @@
 //! keeps a slot that the partner would have held, and the partner holds a slot that the member would have fetched.
 //! Trades change neither the members' loads nor the number of zones per slot.
 //!
+//! Before any trade, pins also correct the slots whose majority would not [survive a zone](Spread::surviving_a_zone).
+//!
 //! Each change starts again from the ring and stops trading just short of the minimum, so old pins gradually disappear.
 //! Only the proposer of a layout runs this code, so a later version may choose its pins differently.
 
@@ -46,6 +48,16 @@ pub fn pinned(mut next: Layout, placement: &Placement, usable: impl Fn(NodeId) -
         market.pins()
     });
     next
+}
+
+/// Chooses the pins of a cluster's first layout.
+pub fn pinned_first(mut first: Layout) -> Layout {
+    // With fewer replicas, a minority is a single one, and the ring already prefers distinct zones.
+    if first.copies() >= 5 {
+        let ring = Owners::of(&first);
+        first.pins = Market::new(&ring, &ring, 0).pins();
+    }
+    first
 }
 
 /// Returns the pins of `earlier` if `next` has the same ring. A replacement thus gets exactly the slots of its
@@ -131,13 +143,15 @@ impl Market {
         let mut borders = [before.boundaries(), ring.boundaries(), &[SLOTS]].concat();
         borders.sort();
         borders.dedup();
+        let spread = ring.layout().spread().surviving_a_zone();
         let lot = |pair: &[u16]| {
+            let walk = || ring.clockwise(Slot(pair[0])).map(|member| member as u32);
             let (old, ring) = (indexes(before, pair[0]), indexes(ring, pair[0]));
-            Lot { slots: pair[0]..pair[1], old, new: ring.clone(), ring }
+            let new = if spread.allows(&ring) { ring.clone() } else { spread.choose(walk()) };
+            Lot { slots: pair[0]..pair[1], old, new, ring }
         };
         let lots = borders.windows(2).map(lot).collect();
-        let market =
-            Market { lots, spread: ring.layout().spread(), members: members.len(), moved: 0, goal: 0 };
+        let market = Market { lots, spread, members: members.len(), moved: 0, goal: 0 };
         let (mut moved, mut necessary) = (0, 0);
         for Turnover { gained, lost } in market.turnovers() {
             moved += market.size(&gained);

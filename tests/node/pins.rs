@@ -13,7 +13,7 @@ use kvsim::ring::layout::{Layout, LayoutError, Member};
 use kvsim::ring::owners::Owners;
 use kvsim::ring::pins::{Pin, Pins};
 use kvsim::ring::placement::Placement;
-use kvsim::ring::trades::pinned;
+use kvsim::ring::trades::{pinned, pinned_first};
 
 use crate::optimum;
 
@@ -208,6 +208,27 @@ fn only_changes_that_the_ring_handles_badly_need_pins() {
         ("a leave and a higher capacity", 3, [129, 105]),
     ];
     assert_eq!(improved, expected);
+}
+
+/// Returns the most replicas of any slot in one zone.
+fn most_in_a_zone(layout: &Layout) -> Option<usize> {
+    let (owners, mut counts) = (Owners::of(layout), BTreeMap::new());
+    for (slot, _) in runs(&[&owners]) {
+        for member in owners.replicas(slot).iter().filter_map(|&node| layout.member(node)) {
+            *counts.entry((slot, &member.site.zone)).or_default() += 1;
+        }
+    }
+    counts.into_values().max()
+}
+
+#[test]
+fn a_majority_of_five_replicas_survives_any_zone_if_there_are_enough_hosts() {
+    let ring = Layout::new(1, 5, nine(3).members().to_vec()).expect("a valid layout");
+    let (founded, raised) = (pinned_first(ring.clone()), changed(&nine(3), 5, ring.members().to_vec()));
+    let mixed = changed(&raised, 5, edited(&raised, &[1, 4], vec![member(4, 0, 2)]));
+    let lopsided = changed(&mixed, 5, edited(&mixed, &[2, 5], Vec::new()));
+    assert_eq!([&ring, &founded, &raised, &mixed, &lopsided].map(most_in_a_zone), [3, 2, 2, 2, 3].map(Some));
+    assert_eq!(moved(&Owners::of(&nine(3)), &Owners::of(&raised)), 2 * i64::from(SLOTS));
 }
 
 fn with_pins() -> Layout {

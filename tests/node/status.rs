@@ -124,6 +124,51 @@ fn the_metrics_count_the_slots_that_stand_ins_cannot_serve() {
     }
 }
 
+#[test]
+fn the_metrics_count_on_neither_an_empty_replica_nor_one_behind_a_broken_link() {
+    for is_wiped in [true, false] {
+        let mut table = Table::new(3);
+        table.crash(2);
+        if is_wiped {
+            let config = table.crash(3);
+            table.disks.insert(3, SimDisk::default());
+            table.boot(config).expect("an empty disk");
+        } else {
+            table.cut.insert((1, 3));
+        }
+        table.advance(Duration::from_secs(30));
+        assert_eq!(
+            Outage::of(table.nodes[&1].look()),
+            Outage { unreadable: 0, without_majority: SLOTS.into() }
+        );
+    }
+}
+
+#[test]
+fn the_status_warns_of_a_wrong_clock_until_it_is_corrected() {
+    let mut table = Table::new(3);
+    for (ahead, warns) in
+        [([600, 0, 0], Some("10 min ahead of")), ([0, 600, 600], Some("10 min behind")), ([0, 0, 600], None)]
+    {
+        table.ahead = (1..).zip(ahead.map(Duration::from_secs)).collect();
+        table.advance(Duration::from_secs(60));
+        let text = status(&table).1;
+        assert_eq!(text.contains(&format!("clock is {}", warns.unwrap_or(""))), warns.is_some(), "{text}");
+    }
+}
+
+#[test]
+fn a_node_does_not_ask_an_older_build_for_the_time() {
+    let mut table = Table::new(3);
+    table.old_builds.insert(3);
+    table.advance(A_WHILE);
+    table.delivered.clear();
+    table.advance(Duration::from_secs(60));
+    let is_asked =
+        |node| table.delivered.iter().any(|it| it.1 == node && matches!(it.2, Message::TimeWanted(_)));
+    assert_eq!([2, 3].map(is_asked), [true, false]);
+}
+
 /// Returns the error with which node 1 refuses a change.
 fn refusal(table: &Table, change: Change) -> Option<String> {
     answer(table.nodes[&1].look(), &Ask::Order(vec![change]), table.now).err()

@@ -20,9 +20,9 @@ fn a_copy_of_a_running_node_exits_and_identifies_the_original() {
 
     let output = refused(&copy);
     let log = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{log}");
+    assert_eq!(output.status.code(), Some(2), "{log}");
     assert!(log.contains(&format!("the process at {} also runs as", original.peer)), "{log}");
-    assert!(log.contains("start this one with an empty data directory"), "{log}");
+    assert!(log.contains("start the copy with an empty data directory"), "{log}");
     eventually("a warning from the original", || {
         let log = fs::read_to_string(original.folder.join("log")).expect("a log");
         log.contains(&format!("the process at {} also runs as", copy.peer)).then_some(())

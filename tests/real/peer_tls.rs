@@ -67,6 +67,22 @@ fn only_nodes_with_a_peer_certificate_can_join() {
     assert_eq!(first.info("members_up"), 2);
 }
 
+#[test]
+fn a_certificate_from_the_wrong_authority_does_not_replace_a_working_one() {
+    let scratch = Scratch::new();
+    let [own, foreign] = ["own", "foreign"].map(|name| Authority::new(&scratch, name));
+    ["first", "second"].iter().for_each(|name| own.issue(name, &peer()));
+    foreign.issue("first", &peer());
+    let first = start(&scratch, None, &settings(&own, "first", &own));
+    for file in ["first.crt", "first.key"] {
+        fs::copy(foreign.path(file), own.path(file)).expect("the files exist");
+    }
+    // A node rereads its files at most once per second.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    start(&scratch, Some(&first), &settings(&own, "second", &own)).await_members(2);
+    await_warning(&first, "no authority in `peer_tls.ca`");
+}
+
 /// The new certificate is issued by a new CA, so both nodes must reload their files.
 #[test]
 fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {

@@ -256,7 +256,8 @@ fn a_frame_is_in_flight_until_it_arrives() {
     let frame = "n1 to n2: k0: asks to store 1";
     let told = debug(FAILURE, "1", &format!("until event {frame}; frames; back; frames n2"));
     let lists: Vec<&str> = told.split("\n> ").filter(|answer| answer.starts_with("frames")).collect();
-    assert!(!lists[0].contains(frame) && lists[1].contains(frame) && !lists[1].contains("wake"), "{told}");
+    let is_in = |list: &str| list.lines().any(|line| line.ends_with(frame));
+    assert!(!is_in(lists[0]) && is_in(lists[1]) && !lists[1].contains("wake"), "{told}");
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn a_sweep_gives_the_same_result_with_any_number_of_threads() {
 fn a_variation_from_a_sweep_can_be_run_again_and_written_out() {
     let folder = Folder::new("vary");
     let [_, idle] = scenarios(&folder);
-    let known = "sim-results/regressions/cut-off-by-a-new-layout.toml";
+    let known = "sim-results/regressions/old-copy-covers-a-hinted-delete.toml";
     assert_eq!(sweep(&folder, "none", &["--vary", known, "--seeds", "1..3"]).0, 2);
     let (code, table) =
         sweep(&folder, "ledger", &["--vary", known, text(&idle), "--seeds", "1..3", "--jobs", "1"]);

@@ -286,7 +286,8 @@ impl Siblings {
                 let live = !self.holds_all().is_empty();
                 self.take_parts(field, |part| matches!(part.content, PartContent::Expires(_)));
                 // The change applies only to versions with earlier stamps, and their coordinator's clock may be ahead.
-                let stamp = write.stamp.max(WallTime(self.last_stamp().0.saturating_add(1)));
+                let above = self.versions().iter().map(|version| WallTime(version.stamp.0.saturating_add(1)));
+                let stamp = above.fold(write.stamp, WallTime::max);
                 let write = Write { stamp, ..write };
                 let dot = live.then(|| self.leave(write, field, PartContent::Expires(*until)));
                 Ok((dot, i64::from(live)))

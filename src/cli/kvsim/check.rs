@@ -41,6 +41,13 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
     let cluster = ClusterId::of_name(&typed.cluster);
     let history = read(cluster, &load::text(&typed.history)?)
         .map_err(|(line, wrong)| format!("kvsim: {}:{line}: {wrong}", typed.history.display()))?;
+    if has_merged_clusters(&typed.history) {
+        return Err(
+            "kvsim: two clusters merged in this run, so the contexts in its history cannot be compared; \
+                    run.json has the results of the checks that apply"
+                .into(),
+        );
+    }
     let loaded = beside(&typed.history)?;
     let promised = loaded.iter().flat_map(|loaded| &loaded.scenario.expect.holds).chain(&typed.holds);
     let quorums = match &loaded {
@@ -77,6 +84,13 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
 fn beside(history: &Path) -> Result<Option<Loaded>, String> {
     let path = history.with_file_name("scenario.toml");
     path.exists().then(|| load::scenario(&path)).transpose()
+}
+
+/// Returns whether the report next to the history shows that a cluster handed its writes over to another.
+fn has_merged_clusters(history: &Path) -> bool {
+    let text = load::text(&history.with_file_name("run.json")).unwrap_or_default();
+    let run: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    run["checks"].as_array().into_iter().flatten().any(|check| check["name"] == "handover")
 }
 
 fn of_check(check: &finding::Check) -> Line<'_> {

@@ -33,7 +33,6 @@ use crate::disk::{Disk, DiskError};
 use crate::member::departed::Departed;
 use crate::member::gossip::{Card, FOUNDING, Gossip, Join, Standing};
 use crate::member::links::Links;
-use crate::member::meter::LoadMeter;
 use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
 use crate::node::cluster::decision::{Decision, DecisionStep};
@@ -45,6 +44,7 @@ use crate::node::cluster::turn::{Role, Turn};
 use crate::node::cluster::unfinished::Unfinished;
 use crate::node::cluster::witness::Witness;
 use crate::node::config::Config;
+use crate::node::context::Shared;
 use crate::node::fact::Fact;
 use crate::node::identity::{Identity, Memory};
 use crate::node::input::Env;
@@ -58,6 +58,7 @@ use crate::quorum::ballot::{Ask, Ballot};
 use crate::ring::history::History;
 use crate::ring::layout::{Founding, Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
+use crate::ring::trades;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
@@ -477,7 +478,7 @@ impl Cluster {
         layout.founding = Founding { at: env.now.wall, id: (rng.next() >> 32) as u32 };
         layout.strong = config.strong.clone();
         env.out.facts.push(Fact::ClusterFounded);
-        Some(History::from(layout))
+        Some(History::from(trades::pinned_first(layout)))
     }
 
     /// Returns whether this node should found the cluster even though it is not its own first seed. This fallback
@@ -647,9 +648,9 @@ impl Cluster {
     }
 
     /// Measures the load and determines the target cluster size.
-    pub fn weigh_load(&mut self, me: NodeId, meter: &mut LoadMeter, config: &Config, env: &mut Env) {
+    pub fn weigh_load(&mut self, shared: &mut Shared, env: &mut Env) {
         if let Some(placement) = &self.placement {
-            self.scaling.round(me, placement, &mut self.view, meter, config, env);
+            self.scaling.round(placement, &mut self.view, shared, env);
         }
     }
 

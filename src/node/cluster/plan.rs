@@ -458,7 +458,8 @@ fn described(card: &Card) -> Member {
 mod tests {
     use super::*;
     use crate::base::id::Zone;
-    use crate::node::testing::card;
+    use crate::member::gossip::Standing;
+    use crate::node::testing::{Bench, card};
 
     #[test]
     fn new_members_inherit_the_seats_of_the_most_similar_departing_members() {
@@ -515,5 +516,21 @@ mod tests {
         assert!(!leaves(&placement(1, &[]), Order::Leave, &[3]), "the only replica must not leave");
         assert!(leaves(&placement(1, &[]), Order::ForceLeave, &[3]));
         assert!(!leaves(&placement(3, &[2]), Order::Leave, &[3]), "two of three replicas must not be lost");
+    }
+
+    #[test]
+    fn an_ordered_join_leaves_the_last_layouts_for_emergencies() {
+        let (mut bench, join) = (Bench::new(6), Orders::of(NodeId(6), Order::Join));
+        let members = |count| (1..=count).map(|node| described(&card(node))).collect();
+        let mut layout = Layout::new(1, 3, members(3)).expect("a valid layout");
+        let mut history = History::from(layout.clone());
+        let is_proposed = [4, 5].map(|count| {
+            layout = layout.next(3, members(count), Vec::new()).expect("a valid layout");
+            history = history.followed_by(layout.clone()).expect("there is room");
+            bench.hear(NodeId(6), Standing { whole: layout.id(), ..Standing::default() });
+            let placement = Placement::during(&history, None).expect("a placement");
+            next(NodeId(1), &placement, &join, Role::Manual, &bench.view, &|_, _| false).is_some()
+        });
+        assert_eq!(is_proposed, [true, false]);
     }
 }

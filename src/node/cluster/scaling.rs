@@ -10,11 +10,10 @@ use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
 use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, wanted_with};
-use crate::member::meter::LoadMeter;
 use crate::member::notices::{Notices, Terms};
 use crate::member::view::ClusterView;
 use crate::node::cluster::plan::{Order, Orders, tenants};
-use crate::node::config::Config;
+use crate::node::context::Shared;
 use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::message::Message;
@@ -50,17 +49,17 @@ pub struct Scaling {
 }
 
 impl Scaling {
-    /// Publishes the load on node `me` and evaluates the cluster-wide load. Call this method in every gossip round.
+    /// Publishes this node's load and evaluates the cluster-wide load. Call this method in every gossip round.
     pub fn round(
         &mut self,
-        me: NodeId,
         placement: &Placement,
         view: &mut ClusterView,
-        meter: &mut LoadMeter,
-        config: &Config,
+        shared: &mut Shared,
         env: &mut Env,
     ) {
-        let (own, terms) = (meter.measure(env.usage, env.now.mono), terms(config, env.now.wall));
+        let (me, terms) = (shared.identity.node, terms(shared, env));
+        let Shared { config, meter, .. } = shared;
+        let own = meter.measure(env.usage, env.now.mono);
         view.publish(Standing { load: own, ..view.own_standing() });
         self.notices.expire(terms);
         if core::mem::take(&mut self.is_overruled) {
@@ -70,7 +69,7 @@ impl Scaling {
         if hot.is_some_and(|slot| self.notices.report(slot, terms)) {
             env.out.facts.push(Fact::SlotHot);
         }
-        self.pause_left = self.notices.pause_left(env.now.wall);
+        self.pause_left = self.notices.pause_left(terms.now);
         // A node that was suspended does not know whether the load has lasted.
         let pause = env.now.mono.since(core::mem::replace(&mut self.last_round, env.now.mono));
         if self.wanted.0 != placement.id() || pause > config.suspect_after {
@@ -129,8 +128,8 @@ impl Scaling {
         message.filter(|message| message.since() <= version)
     }
 
-    pub fn hear(&mut self, notices: &Notices, config: &Config, env: &Env) {
-        self.notices.merge(notices, terms(config, env.now.wall));
+    pub fn hear(&mut self, notices: &Notices, shared: &Shared, env: &Env) {
+        self.notices.merge(notices, terms(shared, env));
     }
 
     /// Returns the target number of members, which is never less than the number of replicas per key.
@@ -257,7 +256,8 @@ fn idle_spares<'a>(placement: &Placement, view: &'a ClusterView) -> Vec<&'a Card
         .collect()
 }
 
-fn terms(config: &Config, now: WallTime) -> Terms {
+fn terms(Shared { config, clocks, .. }: &Shared, env: &Env) -> Terms {
+    let now = clocks.median(env.now);
     // The margin keeps a notice alive on nodes whose clocks are ahead.
     let after =
         |span: Duration| WallTime(now.0.saturating_add(span.0).saturating_add(config.clock_skew_max.0));

@@ -51,3 +51,23 @@ impl Turn {
         if self.waited > ROUNDS * rank { Role::Leads } else { Role::Follows }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::gossip::Standing;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn two_deputies_take_over_one_after_the_other() {
+        let mut bench = Bench::new(6);
+        bench.hear(NodeId(2), Standing { join: Join::Auto, ..Standing::default() });
+        let Bench { placement, view, .. } = bench;
+        // The view belongs to node 1, and only its peers count as usable.
+        let leads_in = [2, 3, 4, 5].map(|node| {
+            let mut turn = Turn::default();
+            (0..99).find(|_| turn.round(NodeId(node), &placement, &view, || true) == Role::Leads)
+        });
+        assert_eq!(leads_in, [Some(0), Some(ROUNDS + 1), Some(2 * ROUNDS + 1), None]);
+    }
+}

@@ -118,7 +118,7 @@ fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Opti
 }
 
 /// Sends a probe, unless this step has already sent one.
-fn probe(node: NodeId, key: &Bytes, ctx: &mut Context) {
+pub fn probe(node: NodeId, key: &Bytes, ctx: &mut Context) {
     if ctx.responses.probed(node) != Some(ctx.now.mono) {
         let op = ctx.begin_question();
         ctx.responses.note_probe(node, op, ctx.now.mono);

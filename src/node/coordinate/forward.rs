@@ -23,6 +23,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{Consistency, Options};
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::choose;
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
@@ -97,6 +98,9 @@ struct Forward {
     deadline: Instant,
     /// The time at which to resend the write if no reply has arrived.
     late: Instant,
+    /// Whether the first overdue reply calls only for a probe. A change to a register waits behind earlier ones, and
+    /// choosing another home would start a duel.
+    may_be_queued: bool,
     /// The replica to which the write was forwarded. Replies from other nodes are ignored.
     to: NodeId,
     life: Generation,
@@ -171,13 +175,15 @@ impl Forwards {
         request.options = Options::from(consistency);
         request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
         let op = ctx.begin_op(deadline);
-        let late = ctx.wait(op, ctx.responses.write_patience(request.command.value_bytes()));
+        let usual = ctx.responses.write_patience(request.command.value_bytes());
+        let late = ctx.wait(op, ctx.patience(route.slot, usual));
         let (hops, zone) = (way.hops_to(to, ctx), route.zone.clone());
         let forward = Forward {
             asker,
             started,
             deadline,
             late,
+            may_be_queued: ctx.is_strong(&request.key),
             to,
             life,
             own_life: ctx.identity.generation,
@@ -197,7 +203,11 @@ impl Forwards {
     /// requests either, later writes go to other replicas.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
-        ctx.note_absent(forward.to, forward.started);
+        if !core::mem::take(&mut forward.may_be_queued) {
+            ctx.note_absent(forward.to, forward.started);
+        } else if ctx.responses.probed(forward.to) < Some(forward.started) {
+            choose::probe(forward.to, &forward.request.key, ctx);
+        }
         let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
         if forward.may_resend(ctx) && !is_queued {
             ctx.fact(Fact::ForwardedAgain);

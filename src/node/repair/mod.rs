@@ -512,4 +512,18 @@ mod tests {
             assert_eq!(is_sent, bench.others(&key).contains(&node), "{node:?}");
         }
     }
+
+    #[test]
+    fn a_delivery_whose_ping_was_lost_is_revived_in_the_next_round() {
+        let (mut bench, key, peer) = (Bench::new(3), Bytes::from("key"), NodeId(2));
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        bench.view.note_version(peer, Some(VERSION));
+        bench.act(|replica, ctx| {
+            assert!(replica.merge(&key, &written(&"v".repeat(32 << 10)), ctx).is_ok());
+            repair.merkle.deliveries.add(peer, [key].into(), replica, ctx);
+        });
+        bench.sent();
+        bench.act(|replica, ctx| repair.round(replica, ctx));
+        assert!(bench.sent().iter().any(|sent| matches!(sent, (NodeId(2), Message::Ping(_)))));
+    }
 }

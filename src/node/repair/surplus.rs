@@ -206,4 +206,28 @@ mod tests {
         });
         assert_eq!(handed, [(bench.placement.replicas(slot_of(&foreign))[0], foreign, written("value"))]);
     }
+
+    #[test]
+    fn a_key_that_cannot_be_removed_becomes_a_hint_only_once() {
+        let (mut bench, mut removal, mut handed) = (Bench::new(9), SurplusRemoval::default(), 0);
+        let foreign = bench.key(false);
+        bench.act(|replica, ctx| {
+            assert!(replica.merge(&foreign, &written("value"), ctx).is_ok());
+            let mut hand_over = |_, _: &Bytes, _: &Siblings, _: &mut Replica, _: &mut Context| {
+                handed += 1;
+                true
+            };
+            // Nothing flushes the memtables, so the engine ends up rejecting writes.
+            let filler = alloc::vec![0; 1 << 20];
+            assert!(
+                (0..=u8::MAX).any(|key| replica
+                    .store
+                    .engine
+                    .put(&[2, key], Some(&filler), ctx.disk)
+                    .is_err())
+            );
+            assert!((0..3).all(|_| !removal.round(Surplus::Unknown, &mut hand_over, replica, ctx)));
+        });
+        assert_eq!(handed, 1);
+    }
 }

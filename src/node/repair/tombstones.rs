@@ -434,7 +434,8 @@ fn sweep_key(
     let (is_empty, is_old, is_deleted, can_shrink) = replica.store.look_at(key, ctx.disk, |held| {
         let is_counter = held.parts().iter().any(TypedPart::is_of_counter);
         let is_old = held.clock().is_before(if is_counter { counter_series } else { series })
-            && !is_recent(held.last_coordinated());
+            && !is_recent(held.last_coordinated())
+            && !is_recent(held.last_stamp());
         let is_deleted = held.is_deleted() && !held.is_empty();
         (
             held.is_empty(),

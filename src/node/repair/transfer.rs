@@ -345,7 +345,8 @@ impl Transfer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::Bench;
+    use crate::node::testing::{Bench, written};
+    use crate::repair::refetch::Content;
 
     #[test]
     fn the_least_busy_sources_take_turns() {
@@ -363,6 +364,26 @@ mod tests {
                 TransferSource { asked, took, awaited: Some(asked), ..TransferSource::default() };
             source.await_page(ctx);
             assert_eq!(source.due, asked + took.saturating_mul(2));
+        });
+    }
+
+    #[test]
+    fn a_transfer_pauses_only_for_a_backlog_and_never_for_long() {
+        Bench::new(2).act(|_, ctx| {
+            let (peer, placement) = (NodeId(2), ctx.placement.expect("the cluster has formed"));
+            let pauses = [0, 60].map(|seconds| {
+                let mut transfer =
+                    Transfer::of_differences([(peer, SlotSet::default())].into_iter(), placement, ctx);
+                let entries =
+                    [("key".into(), written(&"v".repeat(ctx.config.limits.refetch_bytes / 8)).into())].into();
+                let content =
+                    Content { part: everything(), entries, unknown: Vec::new(), next: None, may_pass: false };
+                let pass = tag::addressed(transfer.comparison.id, peer);
+                let page = TransferPage { pass, content, swept: 0, is_strained: false };
+                assert!(transfer.take(peer, page, Duration::from_secs(seconds), ctx).is_some());
+                transfer.comparison.sources[&peer].due.since(ctx.now.mono)
+            });
+            assert_eq!(pauses, [Duration::ZERO, ctx.config.gossip_every.divided(4)]);
         });
     }
 }

@@ -6,9 +6,9 @@
 //!
 //! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To cover
 //! earlier promises, it sets the fence's round to at least the wall-clock time in nanoseconds. Ordinary rounds stay
-//! below that time because they grow by only one per change, starting from zero or from an earlier fence. Limitation: a
-//! promise made after another replica raised its fence can exceed this node's new fence if this node has since
-//! restarted and its clock is still behind the other fence's round.
+//! below that time, starting from zero or from an earlier fence: they grow by one per change, and by four microseconds'
+//! worth after a backoff. Limitation: a promise made after another replica raised its fence can exceed this node's new
+//! fence if this node has since restarted and its clock is still behind the other fence's round.
 
 use crate::causal::ballot::RegisterBallot;
 use crate::disk::Disk;

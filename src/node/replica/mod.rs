@@ -312,7 +312,9 @@ impl Replica {
         result: Result<(), DiskError>,
         ctx: &mut Context,
     ) -> Result<(), DiskError> {
-        self.syncs_since = None;
+        if let Some(since) = self.syncs_since.take() {
+            ctx.responses.note_sync(ctx.now.mono.since(since));
+        }
         let before = self.store.engine.durable();
         self.store.engine.synced(ticket, result, ctx.disk).map_err(|poisoned| poisoned.why)?;
         let Store { ingestion, engine, forest, .. } = &mut self.store;

@@ -290,4 +290,16 @@ mod tests {
         assert!(is_usable(None, None));
         assert!((0..3).all(|page| !is_usable(Some(page), None) && !is_usable(None, Some(page))));
     }
+
+    #[test]
+    fn an_abandoned_journal_is_no_longer_found() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        let engine = &mut replica.store.engine;
+        engine.begin_journal(b"\x02j");
+        engine.put(b"\x02note", Some(b"value"), &mut disk).expect("the disk has space");
+        engine.sync_now(&mut disk).expect("the disk works");
+        assert!(engine.find_journal(b"\x02j", &mut disk).is_some());
+        engine.abandon_journal(b"\x02j");
+        assert!(engine.find_journal(b"\x02j", &mut disk).is_none());
+    }
 }

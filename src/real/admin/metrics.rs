@@ -112,6 +112,8 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     slots(out, report);
     let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
     out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
+    let error = status.clock_error_millis as f64 / 1000.0;
+    out.gauge("clock_error_seconds", "How far the clock is ahead of the others, or 0 if they agree.", error);
     let wait = status.sweep_wait;
     out.gauge(
         "sweep_wait_seconds",
@@ -133,6 +135,12 @@ fn state(out: &mut Metrics, now: &Snapshot) {
 }
 
 fn slots(out: &mut Metrics, report: &Report) {
+    let [wanted, now] = ["replicas", "replicas_now"].map(|name| report.cluster[name].as_u64().unwrap_or(0));
+    out.gauge(
+        "replicas_lacking",
+        "The number of replicas per key for which there are too few hosts.",
+        wanted.saturating_sub(now),
+    );
     out.gauge("slots_short", "The number of slots that are short of copies.", report.status.slots_short);
     let unserved = u32::from(SLOTS) - report.slots_served;
     out.gauge(

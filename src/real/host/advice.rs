@@ -46,7 +46,8 @@ impl Prospects {
                 "Correct the setting; `kvnode config explain` shows where it is set".into()
             }
             OpenError::OtherCluster { .. } => {
-                "Set `cluster` back to the name of that cluster, or use a different data directory".into()
+                "Set `cluster` back to the name of that cluster, or use a different data directory. If the name was \
+                 a typo and the node has never stored any data, empty this directory".into()
             }
             OpenError::OtherNode { found } => {
                 format!("To run that node, set node = \"{found}\". Otherwise, use a different data directory")

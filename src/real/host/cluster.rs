@@ -119,6 +119,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "may_force": look.may_force(),
         "without_vote": names(&look.without_vote()),
         "changed_members": names(&look.changed_members()),
+        "clock_error_ms": status.clock_error_millis,
         "sweep_waits_for": names(&look.sweep_waits_for()),
         "sweep_wait_seconds": status.sweep_wait.span.as_millis() / 1000,
         "sweep_overdue": status.sweep_wait.warnings > 0,

@@ -33,6 +33,11 @@ pub enum ServeError {
 }
 
 impl ServeError {
+    /// Returns whether the node stopped because another process has its identity.
+    pub fn is_duplicate(&self) -> bool {
+        matches!(self, ServeError::Ended(Ended::Halted(Halt::Duplicate | Halt::Superseded)))
+    }
+
     /// Returns whether the node lacked a descriptor for a data file. The usual advice would then have the operator
     /// replace an intact directory.
     fn is_shortage(&self) -> bool {

@@ -152,6 +152,7 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "hot_slots", hot.join(","));
     line(&mut out, "scaling_paused_seconds", status.scaling_pause.as_millis() / 1000);
     line(&mut out, "sweep_wait_seconds", status.sweep_wait.span.as_millis() / 1000);
+    line(&mut out, "clock_error_ms", status.clock_error_millis);
     for (number, member) in status.members.iter().enumerate() {
         let (state, slots) = (member.state.name(), member.slots.unwrap_or(0));
         let _infallible = write!(out, "member{number}:id={},address={}", member.node, member.address);
@@ -238,6 +239,7 @@ mod tests {
             hot_slots: [Slot(5), Slot(9)].into(),
             scaling_pause: Duration::ZERO,
             sweep_wait: Default::default(),
+            clock_error_millis: 0,
         };
         let mut counters = Counters::default();
         counters.fact(Fact::ReadRepaired);

@@ -60,6 +60,10 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                     "the system clock has jumped: if it is wrong, correct it, because expiry times depend on it"
                 );
             }
+            Fact::ClockWrong => warn!(
+                ahead_ms = look.status().clock_error_millis,
+                "this machine's clock differs from the others: synchronise them, because expiry times depend on it"
+            ),
             Fact::SweepOverdue => warn!(
                 waits_for = %look.sweep_waits_for().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
                 "deleted keys have not been swept for a day or more: see `kvnode cluster status`"

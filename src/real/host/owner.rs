@@ -86,9 +86,9 @@ impl fmt::Display for Ended {
                  restart it to recover"
             ),
             Ended::Halted(Halt::Superseded | Halt::Duplicate) => f.write_str(
-                "another process is running as this node, so this process has stopped. To run both, start this one \
-                 with an empty data directory and its own `node` setting. To replace the other process, stop it \
-                 first",
+                "another process is running as this node, so this process has stopped. If this one is the original \
+                 or is meant to replace it, keep its data directory and stop the other process first. To run both, \
+                 start the copy with an empty data directory and its own `node` setting",
             ),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
         }

@@ -1,7 +1,7 @@
 //! [`Report`]: everything that the HTTP port shows about a node.
 
 use std::boxed::Box;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -17,6 +17,7 @@ use crate::node::status::Status;
 use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
+use crate::ring::layout::Layout;
 use crate::ring::preference::stand_ins;
 use crate::storage::Statistics;
 
@@ -40,7 +41,8 @@ pub struct Report {
     pub queue: Queue,
 }
 
-/// The slots whose missing replicas no stand-in can make up for.
+/// The slots whose missing replicas no stand-in can make up for. A replica is live if it
+/// [answers reads](Look::answers_reads).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
     /// The number of slots without any live replica. Their earlier data cannot be read.
@@ -53,10 +55,12 @@ impl Outage {
     pub fn of(look: Look) -> Outage {
         let mut outage = Outage::default();
         let Some(placement) = look.placement() else { return outage };
+        let nodes = placement.history().layouts().iter().flat_map(Layout::nodes);
+        let answering: BTreeSet<NodeId> = nodes.filter(|&node| look.answers_reads(node)).collect();
         for run in placement.runs() {
             let slot = Slot(run.start);
             let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();
-            let (live, all) = (replicas.mask(|node| look.is_usable(node)), [replicas.mask(|_| true)]);
+            let (live, all) = (replicas.mask(|node| answering.contains(&node)), [replicas.mask(|_| true)]);
             let mut sets = placement.sets(slot).unwrap_or(&all).iter();
             if live & replicas.mask(|node| !placement.gains(node, slot)) == 0 {
                 outage.unreadable += run.len();

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, ClientConfig, Error, ServerConfig};
+use tracing::warn;
 
 use crate::real::host::socket::Stream;
 use crate::real::tls::pem::{Credentials, Files, PemError, has_name};
@@ -47,6 +48,7 @@ impl Settings for Mutual {
     const OTHERS: &str = "peers";
 
     fn renew(&self, content: &Credentials) -> Result<Mutual, PemError> {
+        content.check_issuer()?;
         Mutual::new(content, &self.name)
     }
 
@@ -58,7 +60,13 @@ impl Settings for Mutual {
 impl Certificates {
     /// Reads the TLS files, which must include the CA certificates.
     pub fn new(files: Files, name: ServerName<'static>) -> Result<Certificates, PemError> {
-        let settings = Renewed::new(files, |content| Mutual::new(content, &name))?;
+        let settings = Renewed::new(files, |content| {
+            let settings = Mutual::new(content, &name)?;
+            if let Err(error) = content.check_issuer() {
+                warn!("peers will probably reject this node: {error}");
+            }
+            Ok(settings)
+        })?;
         Ok(Certificates { name, settings })
     }
 

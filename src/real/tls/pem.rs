@@ -204,6 +204,22 @@ impl Credentials {
         Ok((accepting.into(), opening))
     }
 
+    /// Checks that a peer with the same authorities would know the issuer of this node's certificate.
+    pub fn check_issuer(&self) -> Result<(), PemError> {
+        let Some(authorities) = &self.authorities else { return Ok(()) };
+        let verifier = authorities.verifier()?.build().expect("there is at least one CA");
+        let chain = self.certificate.certificates()?;
+        match verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
+            Err(Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            )) => Err(self.certificate.error(
+                "no authority in `peer_tls.ca` has issued this certificate",
+                "a certificate from one of these authorities; add a new authority on all nodes first",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     fn present(
         &self,
         builder: ConfigBuilder<ServerConfig, WantsServerCert>,

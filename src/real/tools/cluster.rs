@@ -156,8 +156,8 @@ fn status(reply: &Value) -> String {
     let mut out = table(members);
     if number("layout") == 0 {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
-                peer addresses\nof other nodes, that all nodes have the same `cluster`, and that one node comes first \
-                in its own `seeds`.\n";
+                peer addresses\nof other nodes, that all nodes have the same `cluster` and `secret`, that they can \
+                reach this node's\n`advertise` address, and that one node comes first in its own `seeds`.\n";
         return out;
     }
     let (now, n) = (number("replicas_now"), number("replicas"));
@@ -191,6 +191,7 @@ fn status(reply: &Value) -> String {
     out += &full_disks(members);
     out += &damage(reply);
     out += &sweep(reply);
+    out += &clock(reply);
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
     }
@@ -229,12 +230,18 @@ fn lost_majority(reply: &Value) -> Option<String> {
 
 /// Describes the nodes that are waiting to replace the member whose address they have taken.
 fn successors(members: &[Value]) -> String {
-    let newcomers =
-        members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null() && it["old_data"] != true);
+    let newcomers = members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null());
     let advice = newcomers.filter_map(|new| {
         let mut tenants =
             members.iter().filter(|old| old["address"] == new["address"] && !old["slots"].is_null());
-        let (old, new) = (text(&tenants.next()?["node"]), text(&new["node"]));
+        let (tenant, has_old_data) = (tenants.next()?, new["old_data"] == true);
+        let (old, new) = (text(&tenant["node"]), text(&new["node"]));
+        if has_old_data {
+            return (tenant["state"] != "up").then(|| format!(
+                "{new} was replaced by {old}. If the disk of {old} is gone, stop {new}, move its data directory \
+                 aside, and start it again.\n"
+            ));
+        }
         if tenants.next().is_some() {
             return Some(format!(
                 "Several members have used the address of {new}. Name the one that it replaces:\n    \
@@ -242,7 +249,8 @@ fn successors(members: &[Value]) -> String {
             ));
         }
         Some(format!(
-            "{new} has the address of {old}. If it does not take that member's place by itself, run\n    \
+            "{new} has the address of {old}. If both are running, correct `advertise` on {new}.\n\
+             Otherwise, if it does not take that member's place by itself, run\n    \
              kvnode cluster add {new}\n"
         ))
     });
@@ -304,6 +312,15 @@ fn damage(reply: &Value) -> String {
         )
     });
     own.into_iter().chain(others).collect()
+}
+
+fn clock(reply: &Value) -> String {
+    let warning = reply["clock_error_ms"].as_i64().filter(|&error| error != 0).map(|error| {
+        let (by, way) =
+            (span(error.unsigned_abs().div_ceil(1000)), if error > 0 { "ahead of" } else { "behind" });
+        format!("WARNING: this node's clock is {by} {way} the others: synchronise the clocks\n")
+    });
+    warning.unwrap_or_default()
 }
 
 /// Describes what the sweep of deleted keys is waiting for.

@@ -309,7 +309,7 @@ impl Debugger {
         });
         let typed = fault.iter().map(|(kind, body)| format!("{kind} = {body}")).collect::<Vec<_>>().join(" ");
         let mut table: Table = self.text.parse().expect("the text has already been parsed");
-        for drawn in ["regression", "rates", "swarm", "adversary", "expect"] {
+        for drawn in ["regression", "network", "rates", "swarm", "adversary", "expect"] {
             table.remove(drawn);
         }
         table.insert("fault".into(), Value::Array([Value::Table(fault)].into()));
@@ -324,6 +324,10 @@ impl Debugger {
                 "the copy has to be taken first: go back by at least its age, and give the fault an `at`"
                     .into(),
             );
+        }
+        let calm = Instant::ZERO + scenario.duration;
+        if scenario.faults.iter().any(|fault| fault.at >= calm) {
+            return Err(format!("all faults end at {calm}: go back, or give the fault an earlier `at`"));
         }
         let is_late = scenario.faults.iter().any(|fault| fault.at < now);
         let late = if is_late { "that time has passed, so the fault starts now\n" } else { "" };

@@ -10,6 +10,7 @@ use crate::node::fact::Fact;
 use crate::sim::drive::narrate;
 use crate::sim::explain::watched::Watched;
 use crate::sim::explain::words;
+use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
@@ -136,8 +137,7 @@ impl Condition {
             }
             What::Changes => changed,
             What::Differs(key) => {
-                let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key)));
-                let replicas = replicas.unwrap_or_default().iter().filter_map(|&id| host_of(id));
+                let replicas = newest_replicas(world, key).iter().filter_map(|&id| host_of(id));
                 let mut held = replicas.filter(|node| world.hosts()[*node].is_up()).map(data);
                 let first = held.next();
                 held.any(|other| Some(other) != first)

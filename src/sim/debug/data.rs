@@ -21,6 +21,7 @@ use crate::repair::hint::TargetHints;
 use crate::sim::drive::run::Ended;
 use crate::sim::explain::watched;
 use crate::sim::explain::words;
+use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::judge::history::{self, text};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::failure::Summary;
@@ -102,7 +103,7 @@ pub fn key(world: &World, key: &Bytes) -> Value {
     });
     json!({
         "key": text(key),
-        "replicas": numbers(&show::replicas(world, key)),
+        "replicas": numbers(newest_replicas(world, key)),
         "nodes": reads.iter().map(on).collect::<Value>(),
         "operations": operations.collect::<Value>(),
     })

@@ -5,9 +5,9 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::sim::explain::{watched, words};
+use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::{json, story};
 use crate::sim::world::World;
@@ -90,15 +90,9 @@ pub fn node(world: &World, number: usize) -> String {
     format!("n{}, boot {}, queued inputs: {}{busy}\n{state}\n", number + 1, host.boot, host.inbox.len())
 }
 
-/// Returns the replicas of a key according to the first running node.
-pub fn replicas(world: &World, key: &Bytes) -> Vec<NodeId> {
-    let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key).to_vec()));
-    replicas.unwrap_or_default()
-}
-
 /// Describes each node's data for a key.
 pub fn key(world: &World, key: &Bytes) -> String {
-    let replicas = replicas(world, key);
+    let replicas = newest_replicas(world, key);
     let mut text = format!("{}\n", key.escape_ascii());
     for host in world.hosts() {
         let id = host.id().0;

@@ -29,6 +29,9 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     // A lost frame is often resent and lost again. Only the first loss is reported.
     let mut lost = BTreeSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
+    rows.dedup_by(|(.., row), (.., earlier)| {
+        row.kind == Kind::Frame && !row.carries_data && sentence(diagram, row) == sentence(diagram, earlier)
+    });
     let mut faults: Vec<_> =
         rows.iter_mut().filter(|(weight, _, row)| *weight == 4 && row.changed.is_empty()).collect();
     faults

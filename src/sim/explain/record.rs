@@ -422,7 +422,7 @@ impl Recorder {
             }
             Event::Calm => {
                 let faults = in_force(world).filter(|index| world.faults()[*index].action.ends()).collect();
-                Some(Row { faults, ..row(Kind::Fault, words::calm(world.scenario(), at)) })
+                Some(Row { faults, ..row(Kind::Fault, story::calm(world.scenario(), at)) })
             }
             _ => inside(world, event, number, at),
         }

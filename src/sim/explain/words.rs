@@ -6,22 +6,23 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
-use crate::base::time::Instant;
 use crate::base::time::WallTime;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::view::View;
+use crate::member::gossip::Gossip;
+use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::request::{Command, Outcome};
 use crate::node::timer::Timer;
 use crate::node::wire;
+use crate::quorum::ballot::{Answer, Ask};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::repair::exchange::{Exchange, TransferPage};
 use crate::sim::drive::narrate;
 use crate::sim::report::story;
-use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::clock::virtual_time;
 use crate::sim::world::event::Event;
@@ -156,6 +157,7 @@ pub fn carries_data(message: &Message) -> bool {
 pub fn is_routine(message: &Message) -> bool {
     match message {
         Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
+        Message::TimeWanted(_) | Message::Time(..) => true,
         message => matches!(message, Message::Gossip(_) | Message::Attested(..) | Message::Notices(_)),
     }
 }
@@ -249,19 +251,15 @@ pub fn event(world: &World, event: &Event) -> String {
 /// Describes a message without mentioning its sender, recipient or key.
 pub fn message(message: &Message) -> String {
     match message {
-        Message::Gossip(gossip) | Message::Attested(gossip, _) => {
-            let accused: Vec<String> = gossip.accusations.iter().map(|one| one.accused.to_string()).collect();
-            let accused =
-                if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };
-            let asks = if gossip.wants_reply { " and a request for news" } else { "" };
-            format!("news about members{asks}{accused}")
-        }
+        Message::Gossip(gossip) | Message::Attested(gossip, _) => news(gossip),
         Message::Stopping => "announces that it is stopping".into(),
         Message::Leavers(_) => "the former members that may still have hints".into(),
+        Message::TimeWanted(_) => "asks for the time".into(),
+        Message::Time(..) => "tells the time".into(),
         Message::Notices(_) => "notices about scaling".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(history) => format!("the layouts up to version {}", history.id().version),
-        Message::Decision(_) => "negotiates the next layout".into(),
+        Message::Decision(step) => decision(step),
         Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _) => {
             format!("forwards {}", command(&forwarding.request.command))
         }
@@ -356,9 +354,22 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
     }
 }
 
-/// Describes the start of a calm phase at `at`.
-pub fn calm(scenario: &Scenario, at: Instant) -> String {
-    let dying = scenario.casualties.iter().filter(|_| at >= Instant::ZERO + scenario.duration);
-    let deaths: String = dying.map(|host| format!("; n{} dies for good", host + 1)).collect();
-    format!("clients stop and all faults end{deaths}")
+fn decision(Decision { next, step, .. }: &Decision) -> String {
+    let verb = match step {
+        DecisionStep::Ask(Ask::Promise) => "asks for a promise on",
+        DecisionStep::Ask(Ask::Accept(_)) => "proposes",
+        DecisionStep::Answer(Answer::Promised { accepted: None, .. }) => "promises, with no earlier vote on",
+        DecisionStep::Answer(Answer::Promised { .. }) => "promises, with its earlier vote on",
+        DecisionStep::Answer(Answer::Accepted { .. }) => "votes for",
+        DecisionStep::Answer(Answer::Refused(_)) => "refuses a ballot for",
+    };
+    format!("{verb} layout {}", next.version)
+}
+
+fn news(gossip: &Gossip) -> String {
+    let accused: Vec<String> = gossip.accusations.iter().map(|one| one.accused.to_string()).collect();
+    let accused =
+        if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };
+    let asks = if gossip.wants_reply { " and a request for news" } else { "" };
+    format!("news about members{asks}{accused}")
 }

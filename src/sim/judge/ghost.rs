@@ -486,6 +486,11 @@ pub fn newest_placement(world: &World) -> Option<&Placement> {
     placements.reduce(|newest, other| if supersedes(newest, other) { newest } else { other })
 }
 
+/// Returns the replicas of a key under the newest layouts that any running node knows.
+pub fn newest_replicas<'a>(world: &'a World, key: &[u8]) -> &'a [NodeId] {
+    newest_placement(world).map(|placement| placement.replicas(slot_of(key))).unwrap_or_default()
+}
+
 /// What clients have learned about a key from responses.
 #[derive(Default)]
 struct Told {

@@ -13,7 +13,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
-use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::World;
@@ -135,8 +135,7 @@ fn surplus(context: &[(String, String)]) -> Option<usize> {
 fn nodes(world: &World, finding: &Finding) -> Vec<String> {
     let mut named: Vec<String> = finding.nodes.iter().map(ToString::to_string).collect();
     if let Some(key) = finding.key.as_ref().filter(|_| named.is_empty() || seen_at(finding).is_none()) {
-        let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key)));
-        let replicas: Vec<String> = replicas.unwrap_or_default().iter().map(NodeId::to_string).collect();
+        let replicas: Vec<String> = newest_replicas(world, key).iter().map(NodeId::to_string).collect();
         named.extend((!replicas.is_empty()).then(|| format!("replicas {}", replicas.join(" "))));
     }
     if named.is_empty() { std::vec!["no particular node".into()] } else { named }
@@ -172,6 +171,9 @@ impl Moment {
             _ if ended.failed_in_copy() => {
                 let at = seen.unwrap_or(ended.heals.judged);
                 (format!("{} {copy}", exact(at)), format!("'{events}; calm; {}ns'", at.0))
+            }
+            Some(at) if at > end => {
+                (format!("{} in a copy that continued after {}", exact(at), story::exact(end)), "end".into())
             }
             Some(at) => (exact(at), format!("{}ns", at.0)),
             None => (format!("{}, the end of the run", exact(end)), "end".into()),
@@ -263,7 +265,7 @@ fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let from = operations.iter().map(|(start, _)| *start).min().or(finding.at).unwrap_or_default();
     let to = seen_at(finding).unwrap_or(world.now());
     let mut lines = faults(world, from, to);
-    lines.extend(operations);
+    lines.extend(operations.into_iter().chain(story::deaths(world)));
     lines.sort_by_key(|(at, _)| *at);
     lines.into_iter().map(|(at, told)| (story::exact(at), told)).collect()
 }

@@ -5,6 +5,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::time::Instant;
+use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::fault::{Effect, Fault};
 use crate::sim::world::operation::{End, Kind, Lifetime, Operation};
@@ -18,7 +19,7 @@ pub type Line = (Instant, String);
 /// Describes all operations, plus the faults that took effect, in order of start time.
 pub fn all(world: &World) -> Vec<Line> {
     let operations = world.history().iter().map(|operation| (operation.start, told(operation)));
-    let mut lines: Vec<Line> = faults(world).chain(operations).collect();
+    let mut lines: Vec<Line> = faults(world).chain(deaths(world)).chain(operations).collect();
     lines.sort_by_key(|(at, _)| *at);
     lines
 }
@@ -27,6 +28,19 @@ pub fn all(world: &World) -> Vec<Line> {
 fn faults(world: &World) -> impl Iterator<Item = Line> {
     let faults = world.faults().iter().zip(world.effects()).filter(|(_, effect)| effect.effective);
     faults.filter_map(|(fault, effect)| Some((effect.began?, of_fault(fault, effect))))
+}
+
+/// Describes the start of a calm phase at `at`.
+pub fn calm(scenario: &Scenario, at: Instant) -> String {
+    let dying = scenario.casualties.iter().filter(|_| at >= Instant::ZERO + scenario.duration);
+    let deaths: String = dying.map(|host| format!("; n{} dies for good", host + 1)).collect();
+    format!("clients stop and all faults end{deaths}")
+}
+
+/// Describes the death of the casualties, if they have died.
+pub fn deaths(world: &World) -> Option<Line> {
+    let at = Instant::ZERO + world.scenario().duration;
+    world.has_casualties().then(|| (at, calm(world.scenario(), at)))
 }
 
 pub fn of_fault(fault: &Fault, effect: &Effect) -> String {

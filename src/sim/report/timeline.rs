@@ -80,7 +80,7 @@ fn periods(world: &World) -> Vec<Span> {
     }
     let calm = Instant::ZERO + scenario.duration;
     if end > calm {
-        let note = "clients stopped, all faults ended".into();
+        let note = story::deaths(world).map_or("clients stopped, all faults ended".into(), |(_, told)| told);
         spans.push(Span { kind: "calm", label: "calm".into(), from: calm, to: end, note, drawn: false });
     }
     spans

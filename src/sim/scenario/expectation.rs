@@ -68,6 +68,12 @@ pub struct Expect {
 }
 
 impl Expect {
+    /// Returns whether all expectations can still be checked after nodes have died for good.
+    pub fn outlasts_casualties(&self) -> bool {
+        let (facts, at_least) = (self.facts.clone(), self.at_least.clone());
+        *self == Expect { facts, at_least, cleanup: self.cleanup, idle: self.idle, ..Expect::default() }
+    }
+
     /// Returns how often `fact` may occur, or `None` if there is no limit.
     pub fn limit(&self, fact: Fact) -> Option<u64> {
         let limits = self.at_most.iter().filter(|limit| limit.0 == fact).map(|limit| limit.1);

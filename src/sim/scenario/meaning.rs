@@ -88,6 +88,12 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         regression: file.regression.map(regression).transpose()?,
         nodes,
     };
+    if let Some(first) = casualties.and_then(|it| it.nodes.first())
+        && !scenario.expect.outlasts_casualties()
+    {
+        let message = "a run with casualties cannot check all of these expectations".into();
+        return refuse(first.span(), message, "cleanup, facts, at_least and idle in [expect]");
+    }
     let clock_error = scenario.clock_error();
     scenario.clients.iter_mut().for_each(|plan| plan.clock_error = clock_error);
     Ok(scenario)

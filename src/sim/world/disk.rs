@@ -94,6 +94,8 @@ pub struct SimDisk {
     failing: bool,
     /// The target whose next sync will fail.
     failing_sync: Option<SyncTarget>,
+    /// Whether a file whose sync has failed also fails its later syncs, as it does in the real runtime.
+    pub repeats_failures: bool,
     /// The limit on the total size of all files, in bytes.
     capacity: Option<u64>,
     failing_read: Option<FailingRead>,
@@ -253,7 +255,8 @@ impl SimDisk {
         };
         self.mutate()?;
         self.cost.syncs += 1;
-        let failing = self.failing_sync.take_if(|failing| *failing == target).is_some();
+        let failing = self.failing_sync.take_if(|failing| *failing == target).is_some()
+            || self.repeats_failures && inode.is_some_and(|inode| self.inodes[&inode].sync_failed);
         if self.faulty.ask(Asked::Sync).is_err() || failing {
             if let Some(inode) = inode.and_then(|inode| self.inodes.get_mut(&inode)) {
                 inode.sync_failed = true;

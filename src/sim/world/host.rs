@@ -369,7 +369,10 @@ impl Host {
     /// Shuts down the node.
     pub fn close(&mut self, now: Instant, out: &mut Outbox) {
         let Some(node) = &mut self.node else { return };
+        // The node will never receive the results of its outstanding syncs.
+        self.disk.repeats_failures = true;
         self.sender = Some(node.close(&mut Env::new(self.clock.read(now), &mut self.disk, out)));
+        self.disk.repeats_failures = false;
         self.charge(now);
     }
 

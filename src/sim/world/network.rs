@@ -151,7 +151,8 @@ impl Network {
         choose: impl FnOnce(Course) -> Course,
     ) -> Fate {
         let plan = self.plan;
-        let (index, entity) = (self.link(from, to), entity(from, to));
+        // Clock comparisons have their own streams, so that they leave the fates of a recorded run's frames unchanged.
+        let (index, entity) = (self.link(from, to), entity(from, to) | u64::from(kind == "time") << 63);
         let link = self.links.entry(entity).or_insert_with(|| Box::new(Link::new(self.seed, entity)));
         let slow = |chance: bool| if chance { TAIL_FACTOR } else { 1 };
         let after = plan.shape.draw(&mut link.latency, plan.latency_min, plan.latency_max);

@@ -17,7 +17,7 @@ use crate::node::message::Message;
 pub const NEAR: Duration = Duration::from_millis(5);
 
 /// The frame kinds, followed by the node-local choice kinds.
-pub const KINDS: [&str; 19] = [
+pub const KINDS: [&str; 20] = [
     "gossip",
     "layout",
     "decision",
@@ -34,6 +34,7 @@ pub const KINDS: [&str; 19] = [
     "register",
     "registered",
     "exchange",
+    "time",
     "sync",
     "request",
     "response",
@@ -52,6 +53,7 @@ pub fn kind_of(message: &Message) -> &'static str {
         | Message::Ping(_)
         | Message::Pong(_) => "gossip",
         Message::LayoutWanted | Message::Layouts(_) => "layout",
+        Message::TimeWanted(_) | Message::Time(..) => "time",
         Message::Decision(_) => "decision",
         Message::Stopping => "stopping",
         Message::Forward(_) | Message::ForwardUntil(..) => "forward",

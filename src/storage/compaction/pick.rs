@@ -69,10 +69,9 @@ struct Shape {
 fn shape(levels: &Levels, config: &Config) -> Shape {
     let smallest = config.memtable_bytes.saturating_mul(u64::from(config.level0_tables));
     let mut bytes = (1..=LAST_LEVEL).map(|level| levels.bytes(level)).max().unwrap_or(0);
-    // Levels above the base have a target of zero, so that they are emptied.
+    // Levels above the base have a target of zero, so that they are emptied. The last level needs no target.
     let mut targets = [0; LEVELS];
     let mut base = LAST_LEVEL;
-    targets[usize::from(base)] = u64::MAX;
     while bytes > smallest && base > 1 {
         base -= 1;
         bytes /= config.level_fanout;

@@ -140,7 +140,7 @@ impl Reads {
             started,
             asked: started,
             deadline,
-            late: ctx.wait(op, ctx.responses.read_patience()),
+            late: ctx.wait(op, ctx.patience(slot, ctx.responses.read_patience())),
             key: key.clone(),
             floor,
             tally,

@@ -54,6 +54,11 @@ const REPEATS_MAX: u32 = 2;
 /// up to [`DOUBLED_MAX`] times.
 const PAUSES_PER_PATIENCE: u64 = 16;
 const DOUBLED_MAX: u32 = 5;
+/// The number of ballots that a proposer skips after a backoff. A busy rival uses a ballot for each change, so the
+/// ballot after the last known one would always be refused.
+const LEAP: u64 = 4096;
+/// A proposer that a leap has interrupted backs off as if it had been outbid this often, so that its rival can finish.
+const YIELDS_LIKE: u32 = 4;
 
 /// The register requests that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
@@ -125,13 +130,15 @@ impl Registers {
         (round.question, round.asked) = (ctx.begin_question(), ctx.now.mono);
         (round.phase, round.poll) = (phase, poll);
         self.questions.insert(round.question, key.clone());
+        let slot = slot_of(key);
         let patience = match round.phase {
-            RoundPhase::Look => ctx.responses.read_patience(),
+            RoundPhase::Look => ctx.patience(slot, ctx.responses.read_patience()),
             RoundPhase::Pause => {
-                let longest = ctx.responses.write_patience(0).divided(PAUSES_PER_PATIENCE);
+                let longest =
+                    ctx.patience(slot, ctx.responses.write_patience(0)).divided(PAUSES_PER_PATIENCE);
                 ctx.rng.between(Duration::ZERO, longest.saturating_mul(1 << round.disturbed.min(DOUBLED_MAX)))
             }
-            _ => round.write_patience(ctx),
+            _ => ctx.patience(slot, round.write_patience(ctx)),
         };
         round.late = ctx.wait(round.question, patience);
         send(key, round, ctx);
@@ -145,7 +152,8 @@ impl Registers {
         // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
         // ballot must outrank those ballots, so it adopts their versions.
         let (newest, oldest) = placement.history().versions().max((round.outbid.newest, round.outbid.oldest));
-        self.highest = self.highest.max(round.outbid.round).saturating_add(1);
+        let step = if round.disturbed > 0 && matches!(round.phase, RoundPhase::Pause) { LEAP } else { 1 };
+        self.highest = self.highest.max(round.outbid.round).saturating_add(step);
         let (node, start) = (ctx.me(), ctx.identity.generation.chance);
         round.ballot = RegisterBallot { newest, oldest, round: self.highest, node, start };
         ctx.fact(Fact::RegisterPromised);
@@ -236,7 +244,7 @@ impl Registers {
         match &round.phase {
             RoundPhase::Look => match round.poll.agreed() {
                 Some(state) => self.looked(key, &state, replica, ctx),
-                None if is_late || round.poll.waits_for().is_empty() => {
+                None if is_late || round.poll.waits_for().iter().all(|&node| !ctx.responds(node)) => {
                     // The replicas disagree, so at least one of them has a state, and the newest state has a ballot.
                     let newest = round.poll.newest().and_then(|newest| Some((newest.ballot()?, newest)));
                     match newest {
@@ -354,7 +362,9 @@ impl Registers {
     fn disturbed(&mut self, key: &Bytes, ballot: RegisterBallot, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         ctx.fact(Fact::RegisterOutbid);
-        round.disturbed += 1;
+        let has_leapt = ballot.round.saturating_sub(round.ballot.round) > LEAP / 2;
+        let yields = has_leapt && matches!(round.phase, RoundPhase::Accept(_));
+        round.disturbed = (round.disturbed + 1).max(if yields { YIELDS_LIKE } else { 0 });
         round.outbid = round.outbid.max(ballot);
         match round.phase {
             RoundPhase::Repeat(_) if round.disturbed <= REPEATS_MAX => self.ask(key, RoundPhase::Look, ctx),

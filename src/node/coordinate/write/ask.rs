@@ -197,7 +197,7 @@ impl Questions {
         });
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
-        let late = ctx.wait(op, ctx.responses.read_patience());
+        let late = ctx.wait(op, ctx.patience(route.slot, ctx.responses.read_patience()));
         ctx.fact(if quorum.is_some() { Fact::CaughtUp } else { Fact::OwnWritesAsked });
         for &node in &waits_for {
             ctx.send(node, Message::Fetch { op, key: request.key.clone(), digest: false });

@@ -338,7 +338,7 @@ impl Writes {
         for &node in &write.keepers {
             ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
         }
-        write.late = ctx.wait(op, write.patience(ctx));
+        write.late = ctx.wait(op, ctx.patience(slot, write.patience(ctx)));
         self.open.insert(op, write);
     }
 

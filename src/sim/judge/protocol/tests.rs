@@ -232,7 +232,8 @@ fn a_layout_must_be_on_disk_before_a_node_uses_it() {
 /// Returns a simulation in which n1 is cut off from n4 and n5, keeps hints for them, and has nothing to sync.
 fn with_hints() -> Simulation {
     let text = SMALL
-        .replace("for = \"3s\"", "for = \"6s\"")
+        .replace("for = \"3s\"", "for = \"8s\"")
+        .replace("duration = \"10s\"", "duration = \"12s\"")
         .replace("start = \"2s\"", "start = \"2s\"\nstop = \"6s\"");
     let mut simulation = simulation(&text, at(7_500));
     run_to(&mut simulation, |it| node(it, 0).durable() == node(it, 0).appended());
@@ -297,7 +298,8 @@ fn a_node_may_acknowledge_only_a_hint_that_it_will_never_drop() {
 fn a_node_must_announce_its_hints_within_a_few_rounds() {
     let mut simulation = with_hints();
     let mut protocol = simulation.judge.protocol().clone();
-    for (until, expected) in [(8_500, &[][..]), (9_950, &["hint-not-announced"])] {
+    // The wait starts over if the watched hint is delivered, which those for n2 are within a second.
+    for (until, expected) in [(8_500, &[][..]), (10_900, &["hint-not-announced"])] {
         while simulation.world.now() < at(until) {
             let silent = gossip(&mut simulation, |gossip| gossip.sender.keeps_for.clear());
             observe(&mut protocol, &simulation, &silent);

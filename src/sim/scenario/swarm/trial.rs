@@ -17,7 +17,7 @@ use crate::sim::scenario::swarm::draws::pick;
 use crate::sim::scenario::swarm::trial::setup::TrialSetup;
 
 /// The first trial has by far the most cases, so it is listed three times.
-const TRIALS: [fn(&mut Stream) -> TrialSetup; 17] = [
+const TRIALS: [fn(&mut Stream) -> TrialSetup; 20] = [
     changes::data_moves_once,
     changes::data_moves_once,
     changes::data_moves_once,
@@ -26,6 +26,7 @@ const TRIALS: [fn(&mut Stream) -> TrialSetup; 17] = [
     changes::broken_link,
     changes::disabled_member,
     changes::forming,
+    changes::idle_transfer,
     loads::returning_replica,
     loads::distant_zones,
     loads::narrow_handoff,
@@ -35,6 +36,8 @@ const TRIALS: [fn(&mut Stream) -> TrialSetup; 17] = [
     loads::repeated_outages,
     loads::hot_keys,
     loads::power_cuts,
+    loads::healthy,
+    loads::lost_zone,
 ];
 
 /// Draws everything that the file leaves open.

@@ -74,7 +74,7 @@ pub struct Disturbance {
     seed: u64,
     /// The fault's index among faults of the same kind.
     ordinal: u64,
-    streams: BTreeMap<usize, Stream>,
+    streams: BTreeMap<u64, Stream>,
     /// The time at which each link's queue will be empty.
     free_at: BTreeMap<usize, Instant>,
 }
@@ -103,7 +103,7 @@ impl Disturbance {
             return false;
         }
         let purpose = || format!("fault.{}.{}", self.what.kind(), self.ordinal);
-        let stream = self.streams.entry(link).or_insert_with(|| Stream::new(self.seed, &purpose(), entity));
+        let stream = self.streams.entry(entity).or_insert_with(|| Stream::new(self.seed, &purpose(), entity));
         match self.what {
             LinkFault::Delay { min, max } => {
                 passage.delay = Duration(passage.delay.0 + stream.between(min, max).0);

@@ -168,3 +168,14 @@ pub fn forming(draws: &mut Stream) -> TrialSetup {
         clients: vec![mixed(30, draws) + "\nnodes = ['n1']"],
     }
 }
+
+/// Without clients, a transfer of several hundred pages never pauses, so gossip takes most of a change's time.
+pub fn idle_transfer(draws: &mut Stream) -> TrialSetup {
+    let (founders, bytes) = (3 + draws.below(3), log(draws, 256, 4_000));
+    let mut roster = Roster::of(founders);
+    let faults = roster.change(&[Join, Leave], 8_000, draws);
+    let settings = format!(
+        "cluster.founders = {founders}\nlimits.refetch_bytes = {bytes}\nexpect.by.layouts_ended = '20s'"
+    );
+    TrialSetup { nodes: roster.started, seconds: 21, settings, clients: vec![fill(600, bytes, 4)], faults }
+}

@@ -143,17 +143,55 @@ pub fn returning_replica(draws: &mut Stream) -> TrialSetup {
     }
 }
 
+/// Returns the zone of each node, with `size` nodes per zone, and the faults that delay the frames between zones.
+fn zones_apart(nodes: u64, size: u64, millis: u64) -> (Vec<String>, String) {
+    let all = names(1..=nodes);
+    let distance = |from: &[String]| {
+        let to: Vec<_> = all.iter().filter(|node| !from.contains(node)).collect();
+        let by = format!("{{ min = '{millis}ms', max = '{millis}ms' }}");
+        format!("delay = {{ at = '4s', from = {from:?}, to = {to:?}, by = {by} }}\n")
+    };
+    let zones = (0..nodes).map(|node| format!("z{}", node / size)).collect();
+    (zones, all.chunks(size as usize).map(distance).collect())
+}
+
+/// Slow disks and distant zones are not faults, so they cause neither failures nor stale reads.
+pub fn healthy(draws: &mut Stream) -> TrialSetup {
+    let (nodes, sync, keys) = (3 + draws.below(6), log(draws, 2, 100), log(draws, 1, 20));
+    let (zones, faults) = zones_apart(nodes, 1 + draws.below(nodes - 1), log(draws, 1, 45));
+    let writes = pick(draws, &["update = 1", "delete = 1", "sadd = 1, srem = 1", "incr = 2", "getset = 2"]);
+    TrialSetup {
+        nodes,
+        seconds: 20,
+        settings: format!(
+            "cluster.zones = {zones:?}\ndisk = {{ sync = {{ min = '{}ms', max = '{sync}ms' }}, slow = '0%' }}
+             expect = {{ failures = 0, staleness.versions.max = 0 }}",
+            sync / 2
+        ),
+        clients: vec![format!(
+            "count = 8\nkeys = {keys}\nstart = '9s'\nmix = {{ get = 4, put = 1, {writes} }}"
+        )],
+        faults,
+    }
+}
+
+/// Two of three zones serve every request, with three replicas or with five.
+pub fn lost_zone(draws: &mut Stream) -> TrialSetup {
+    let (size, n) = (2 + draws.below(2), pick(draws, &[3, 5]));
+    let ((zones, faults), rest) = (zones_apart(3 * size, size, log(draws, 1, 30)), names(1..=2 * size));
+    TrialSetup {
+        nodes: 3 * size,
+        seconds: 22,
+        settings: format!("cluster = {{ zones = {zones:?}, n = {n} }}\nexpect.served.from = '18s'"),
+        clients: vec![format!("{}\nnodes = {rest:?}\nstart = '5s'", mixed(40, draws))],
+        faults: faults + "partition = { at = '8s', zones = [['z2']] }",
+    }
+}
+
 /// Between three distant zones, nine requests in ten take a single round trip.
 pub fn distant_zones(draws: &mut Stream) -> TrialSetup {
     let (nodes, delay) = (pick(draws, &[3, 6]), log(draws, 20, 150));
-    let (all, size) = (names(1..=nodes), nodes as usize / 3);
-    let zones: Vec<_> = (0..all.len()).map(|node| format!("z{}", node / size)).collect();
-    let distance = |from: &[String]| {
-        let to: Vec<_> = all.iter().filter(|node| !from.contains(node)).collect();
-        format!(
-            "delay = {{ at = '4s', from = {from:?}, to = {to:?}, by = {{ min = '{delay}ms', max = '{delay}ms' }} }}\n"
-        )
-    };
+    let (zones, faults) = zones_apart(nodes, nodes / 3, delay);
     let limit = format!("{{ p90 = '{}ms' }}", 3 * delay);
     TrialSetup {
         nodes,
@@ -162,6 +200,6 @@ pub fn distant_zones(draws: &mut Stream) -> TrialSetup {
             "cluster.zones = {zones:?}\nexpect = {{ failures = 0, latency = {{ get = {limit}, put = {limit} }} }}"
         ),
         clients: vec!["count = 10\nkeys = 5000\nstart = '9s'\nmix = { get = 1, put = 1 }".into()],
-        faults: all.chunks(size).map(distance).collect(),
+        faults,
     }
 }

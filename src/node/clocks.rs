@@ -1,0 +1,191 @@
+//! [`PeerClocks`]: how this node's wall clock compares with those of other machines.
+//!
+//! A node that starts with a clock that is days ahead would delete keys on all replicas long before they expire, and
+//! only its peers can reveal the error. The node therefore asks its gossip partners for the time now and then. A reply
+//! is uncertain by its round trip, and only the difference beyond that counts, so a slow network never makes a correct
+//! clock look wrong. Replies are kept relative to the monotonic clock, so a local jump or correction shows at once.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use crate::base::codec::{Decode, Encode};
+use crate::base::id::{Generation, NodeId};
+use crate::base::time::{Duration, Instant, Now, WallTime};
+use crate::member::view::ClusterView;
+use crate::node::config::Config;
+
+/// The protocol version that introduced [`TimeQuestion`].
+pub const CLOCKS_SINCE: u8 = 28;
+/// The number of machines whose replies count.
+const PEERS_MAX: usize = 6;
+/// The number of gossip rounds between questions while the clocks agree.
+const ASK_EVERY: u64 = 32;
+/// The number of gossip rounds for which a reply counts. Monotonic clocks drift apart, and peers leave.
+const REPLY_LASTS: u64 = 4 * ASK_EVERY;
+/// The number of gossip rounds for which a node keeps asking before it trusts or blames its clock. The first replies
+/// may have come from the only wrong clocks.
+const CONFIRMED_AFTER: u64 = 8;
+/// A smaller lead does less harm than leaving expired keys on disk would.
+const HARMFUL_LEAD: Duration = Duration::from_secs(60);
+
+/// A request for the time. The reply repeats it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct TimeQuestion {
+    /// The asker's run, because a monotonic time means nothing to any other.
+    run: Generation,
+    asked: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct TimeReply {
+    from: NodeId,
+    asked: Instant,
+    arrived: Instant,
+    wall: WallTime,
+}
+
+impl TimeReply {
+    /// Returns the time closest to this node's that the peer's clock may show now.
+    fn closest(&self, now: Now) -> WallTime {
+        let if_read_at = |at| WallTime(self.wall.0.saturating_add(now.mono.since(at).0));
+        now.wall.min(if_read_at(self.asked)).max(if_read_at(self.arrived))
+    }
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct PeerClocks {
+    /// The latest reply from each machine, oldest first.
+    replies: VecDeque<TimeReply>,
+    /// The number of consecutive rounds in which this node's clock has been off by more than `clock_skew_max`.
+    wrong_for: u64,
+    /// The number of consecutive rounds in which this node has had any replies.
+    compared_for: u64,
+    /// The lead of this node's clock in the last round, in milliseconds.
+    lead: i64,
+}
+
+impl PeerClocks {
+    /// Starts a gossip round. Returns the question for this round's partners, if one is due.
+    pub fn round(&mut self, view: &ClusterView, config: &Config, now: Now) -> Option<TimeQuestion> {
+        let is_within = |rounds, reply: &TimeReply| {
+            now.mono.since(reply.arrived) < config.gossip_every.saturating_mul(rounds)
+        };
+        self.replies.retain(|reply| is_within(REPLY_LASTS, reply));
+        self.compared_for = if self.replies.is_empty() { 0 } else { self.compared_for + 1 };
+        let median = self.median(now);
+        self.lead = Duration(now.wall.0).as_millis() as i64 - Duration(median.0).as_millis() as i64;
+        let is_wrong = median.0.abs_diff(now.wall.0) > config.clock_skew_max.0;
+        self.wrong_for = if is_wrong { self.wrong_for + 1 } else { 0 };
+        let is_due = is_wrong
+            || !self.has_enough(view)
+            || !self.replies.back().is_some_and(|reply| is_within(ASK_EVERY, reply));
+        is_due.then(|| TimeQuestion {
+            run: view.own_news().card.generation,
+            asked: now.mono.since(Instant::ZERO),
+        })
+    }
+
+    /// Records a reply, unless it was meant for another run than this node's present one.
+    pub fn hear(
+        &mut self,
+        from: NodeId,
+        question: TimeQuestion,
+        wall: WallTime,
+        view: &ClusterView,
+        now: Instant,
+    ) {
+        let asked = Instant(question.asked.0);
+        let is_old = self.replies.iter().any(|reply| reply.from == from && reply.asked >= asked);
+        if question.run == view.own_news().card.generation && asked <= now && !is_old {
+            let shares_host = |node| {
+                view.card(node)
+                    .zip(view.card(from))
+                    .is_some_and(|(one, other)| one.site.shares_host(&other.site))
+            };
+            self.replies.retain(|reply| reply.from != from && !shares_host(reply.from));
+            self.replies.push_back(TimeReply { from, asked, arrived: now, wall });
+            self.replies.drain(..self.replies.len().saturating_sub(PEERS_MAX));
+        }
+    }
+
+    /// Returns the median time of this node and its peers. The earlier time wins a tie, because it deletes nothing.
+    pub fn median(&self, now: Now) -> WallTime {
+        let mut times: Vec<_> =
+            self.replies.iter().map(|reply| reply.closest(now)).chain([now.wall]).collect();
+        *times.select_nth_unstable(self.replies.len() / 2).1
+    }
+
+    /// Returns whether this node's clock is far ahead, or has yet to be compared although a peer is available.
+    pub fn may_be_ahead(&self, view: &ClusterView, config: &Config, now: Now) -> bool {
+        if self.replies.is_empty() {
+            return view.members().iter().any(|(card, _)| can_tell_time(card.node, view, config));
+        }
+        !self.has_enough(view)
+            || now.wall.0.saturating_sub(self.median(now).0) > HARMFUL_LEAD.max(config.clock_skew_max).0
+    }
+
+    fn has_enough(&self, view: &ClusterView) -> bool {
+        self.compared_for >= CONFIRMED_AFTER
+            || self.replies.len() >= PEERS_MAX.min(view.count().saturating_sub(1)).max(1)
+    }
+
+    /// Returns how many milliseconds this node's clock is ahead, or zero unless it has been wrong for a while.
+    pub fn error_millis(&self) -> i64 {
+        if self.wrong_for >= CONFIRMED_AFTER { self.lead } else { 0 }
+    }
+
+    /// Returns whether the last round was the first to confirm an error.
+    pub fn is_newly_wrong(&self) -> bool {
+        self.wrong_for == CONFIRMED_AFTER
+    }
+}
+
+/// Returns whether `node` is a peer that is up, understands the question and has a clock of its own.
+pub fn can_tell_time(node: NodeId, view: &ClusterView, config: &Config) -> bool {
+    view.version(node) >= Some(CLOCKS_SINCE)
+        && view.usable(node)
+        && view.card(node).is_some_and(|card| !card.site.shares_host(&config.site))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn at(mono: u64, wall: u64) -> Now {
+        Now { mono: Instant(mono * SECOND), wall: WallTime(wall * SECOND) }
+    }
+
+    /// Returns the state after the peers have reported `times`, with a round trip from second 10 to second 12.
+    fn told(times: &[u64], asker: u32) -> PeerClocks {
+        let question = TimeQuestion { run: Generation::nth(asker), asked: Duration::from_secs(10) };
+        let (mut clocks, view) = (PeerClocks::default(), Bench::new(3).view);
+        for (node, &time) in (2..).zip(times) {
+            clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(12, 0).mono);
+        }
+        clocks
+    }
+
+    #[test]
+    fn the_majority_decides_and_the_round_trip_counts_in_favour_of_the_own_clock() {
+        let median = |times: &[u64]| told(times, 1).median(at(22, 510)).0 / SECOND;
+        assert_eq!([497, 498, 500, 501].map(|time| median(&[time, time])), [509, 510, 510, 511]);
+        assert_eq!([median(&[100, 500]), median(&[100]), median(&[900])], [510, 112, 510]);
+        assert_eq!(median(&[1, 1, 1, 1, 1, 500, 500, 500]), 510, "only the latest replies should count");
+        assert_eq!(told(&[100, 100], 7).median(at(22, 510)), at(22, 510).wall, "another run asked");
+    }
+
+    #[test]
+    fn a_node_asks_in_every_round_while_its_clock_is_wrong_and_rarely_otherwise() {
+        let config = Config { gossip_every: Duration::from_secs(1), ..Bench::new(3).shared.config };
+        let (mut clocks, view) = (told(&[500, 500], 1), Bench::new(3).view);
+        let mut round = |now| (clocks.round(&view, &config, now).is_some(), clocks.error_millis());
+        assert!((1..CONFIRMED_AFTER).all(|_| round(at(12, 400)) == (true, 0)));
+        let rounds = [at(12, 400), at(12, 499), at(43, 531), at(44, 532)].map(&mut round);
+        assert_eq!(rounds, [(true, -100_000), (false, 0), (false, 0), (true, 0)]);
+        round(at(12 + REPLY_LASTS, 0));
+        assert!(clocks.replies.is_empty());
+    }
+}
