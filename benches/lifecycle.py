@@ -8,10 +8,12 @@
     benches/lifecycle.py expire [KEYS]     the time to remove keys that expire together, and the effect on clients
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
+    benches/lifecycle.py crowd [SECONDS]   the errors and needless hints of five healthy nodes under heavy loads
 
 The environment variable KVNODE specifies the binary (default: target/dist/kvnode).
-The script needs `ss`, from iproute2.
+The script needs `ss`, from iproute2. `crowd` exits with 1 if a command fails.
 """
+import asyncio
 import json
 import os
 import re
@@ -273,7 +275,57 @@ def stalls(seconds=30):
                   f"longest {took['max'] / 1e6:.0f} ms, errors: {total['errors']}", flush=True)
 
 
-parts = {part.__name__: part for part in (restart, join, reclaim, repair, expire, stop, stalls)}
+def encode(*words):
+    words = [str(word).encode() for word in words]
+    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+
+
+async def repeat(number, commands, seconds, tally):
+    """Sends `commands` as one pipeline, again and again. No value may contain a line break."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", PORT + number, limit=1 << 24)
+    pipeline, end_at = b"".join(encode(*words) for words in [*commands, ["PING"]]), time.monotonic() + seconds
+    while True:
+        writer.write(pipeline)
+        replies = b"\n" + await reader.readuntil(b"+PONG\r\n")
+        tally.update(commands=len(commands), errors=replies.count(b"\n-"))
+        if time.monotonic() >= end_at:
+            return writer.close()
+
+
+def crowd(seconds=3):
+    async def run(clients, commands, seconds):
+        tally = Counter()
+        await asyncio.gather(*(repeat(client % 5, commands(client), seconds, tally) for client in range(clients)))
+        return tally
+
+    def hints():
+        return sum(int(count) for node in running
+                   for count in re.findall(rb"fact_hint_stored:(\d+)", ask(node, "INFO facts")))
+
+    form(5)
+    data = [["SET", key, os.urandom(5000).hex()] for key in range(100)]
+    data += [["HSET", "hash", field, 0] for field in range(500)]
+    errors = asyncio.run(run(1, lambda _: data, 0))["errors"]
+    for name, clients, commands in [
+        ("MGET of 100 values of 10 KB", 200, lambda _: [["MGET", *range(100)]]),
+        ("DBSIZE", 500, lambda _: [["DBSIZE"]]),
+        ("16 pipelined SETs", 500, lambda client: [["SET", f"{client}.{key}", 1] for key in range(16)]),
+        ("MSET of 100 keys", 100, lambda client: [["MSET", *(f"{client}.{word}" for word in range(200))]]),
+        ("HSET in one hash of 500 fields", 100, lambda client: [["HSET", "hash", client, 1]]),
+        ("SADD and SPOP of 500 members", 10,
+         lambda client: [["SADD", f"set{client}", *range(500)], ["SPOP", f"set{client}", 500]]),
+    ]:
+        before, began = hints(), time.monotonic()
+        tally = asyncio.run(run(clients, commands, seconds))
+        rate = (tally["commands"] - tally["errors"]) / (time.monotonic() - began)
+        time.sleep(3)
+        print(f"{name}, {clients} clients: {rate:.0f} successes/s, {tally['errors']} of {tally['commands']} failed,",
+              f"{hints() - before} hints", flush=True)
+        errors += tally["errors"]
+    sys.exit(errors > 0)
+
+
+parts = {part.__name__: part for part in (restart, join, reclaim, repair, expire, stop, stalls, crowd)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

@@ -1,45 +1,86 @@
-//! [`Bytes`]: an immutable, shared byte string. Sending one value to N replicas requires only one allocation.
+//! [`Bytes`]: an immutable, shared byte string. Sending one value to N replicas requires at most one allocation.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::ops::Deref;
 
-/// Shared immutable bytes. Cloning only increments a reference count.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Bytes(Arc<[u8]>);
+/// The length of the longest string that needs no allocation. Most keys, fields and set members are this short.
+const INLINE_MAX: usize = 22;
+
+/// Immutable bytes that are cheap to clone: a short string is stored inline, and a long one is shared.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Bytes(Storage);
+
+/// The length alone decides between the variants, and padding is zero, so equal strings have equal representations.
+#[derive(Clone, PartialEq, Eq)]
+enum Storage {
+    Inline { len: u8, padded: [u8; INLINE_MAX] },
+    Shared(Arc<[u8]>),
+}
 
 impl Bytes {
+    #[inline]
     pub fn new(bytes: &[u8]) -> Bytes {
-        Bytes(Arc::from(bytes))
+        let mut padded = [0; INLINE_MAX];
+        let Some(used) = padded.get_mut(..bytes.len()) else {
+            return Bytes(Storage::Shared(Arc::from(bytes)));
+        };
+        used.copy_from_slice(bytes);
+        Bytes(Storage::Inline { len: bytes.len() as u8, padded })
     }
 }
 
-/// The empty string, which needs no allocation.
 impl Default for Bytes {
     fn default() -> Bytes {
-        Bytes(Arc::default())
+        Bytes::new(&[])
     }
 }
 
 impl Deref for Bytes {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Storage::Inline { len, padded } => &padded[..usize::from(*len).min(INLINE_MAX)],
+            Storage::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Ord for Bytes {
+    #[inline]
+    fn cmp(&self, other: &Bytes) -> Ordering {
+        (**self).cmp(other)
+    }
+}
+
+impl PartialOrd for Bytes {
+    #[inline]
+    fn partial_cmp(&self, other: &Bytes) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Bytes {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (**self).hash(state);
     }
 }
 
 /// Allows a map keyed by `Bytes` to be queried with a `&[u8]`. Both types hash and compare identically.
 impl core::borrow::Borrow<[u8]> for Bytes {
     fn borrow(&self) -> &[u8] {
-        &self.0
+        self
     }
 }
 
 impl From<Vec<u8>> for Bytes {
     fn from(bytes: Vec<u8>) -> Bytes {
-        Bytes(Arc::from(bytes))
+        Bytes::new(&bytes)
     }
 }
 
@@ -58,6 +99,21 @@ impl From<&str> for Bytes {
 /// Formats the bytes as a quoted string, escaping everything except printable ASCII.
 impl fmt::Debug for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", self.0.escape_ascii())
+        write!(f, "\"{}\"", self.escape_ascii())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strings_compare_like_slices_on_both_sides_of_the_inline_limit() {
+        let lengths = 0..INLINE_MAX + 3;
+        let all: Vec<Vec<u8>> = lengths.flat_map(|len| [0, 1].map(|byte| alloc::vec![byte; len])).collect();
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let (left, right) = (Bytes::new(one), Bytes::from(other.clone()));
+            assert_eq!((&*left, left == right, left.cmp(&right)), (&one[..], one == other, one.cmp(other)));
+        }
     }
 }

@@ -7,15 +7,13 @@
 //! each replica removed expired data according to its own clock, replicas with lagging clocks would resurrect the data.
 //! The [`expiry`](crate::node::expiry) module eventually deletes the expired data.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::base::bytes::Bytes;
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Dot, Write};
-use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version};
+use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version, by_field};
 use crate::causal::types::edit::{Edit, EditError, Edited, Update};
 use crate::causal::types::part::{Holds, PartContent, TypedPart};
 
@@ -160,10 +158,7 @@ impl Siblings {
         let (versions, parts) = self.expired(now);
         self.drop_versions(|dot| versions.contains(&dot));
         if parts {
-            let fields: BTreeSet<Option<Bytes>> =
-                self.parts().iter().map(|part| part.field.clone()).collect();
-            for field in fields {
-                let gone = self.take_parts(&field, |part| !part.is_record());
+            for (field, gone) in by_field(self.extract(|part| !part.is_record()).into_iter()) {
                 self.leave_cleared(write, &field, &gone);
             }
         }
@@ -184,6 +179,7 @@ fn has_passed(until: Option<WallTime>, now: WallTime) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::bytes::Bytes;
     use crate::base::id::{NodeId, RequestId};
     use crate::causal::dot::Actor;
 

@@ -601,7 +601,7 @@ impl Siblings {
     }
 }
 
-fn by_field(parts: impl Iterator<Item = TypedPart>) -> BTreeMap<Option<Bytes>, Vec<TypedPart>> {
+pub(super) fn by_field(parts: impl Iterator<Item = TypedPart>) -> BTreeMap<Option<Bytes>, Vec<TypedPart>> {
     let mut fields: BTreeMap<_, Vec<_>> = BTreeMap::new();
     parts.for_each(|part| fields.entry(part.field.clone()).or_default().push(part));
     fields

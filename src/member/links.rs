@@ -1,7 +1,7 @@
 //! [`Links`]: finds the members that are up but that this node cannot talk to.
 //!
 //! Heartbeats travel through third parties, so the failure detector does not notice a fault that affects only one link,
-//! or only one direction of it. The result is only shown to operators; no decision depends on it.
+//! or only one direction of it. The result steers operators and clients; no decision of the core depends on it.
 
 use alloc::collections::BTreeMap;
 

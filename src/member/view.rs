@@ -28,6 +28,8 @@ use crate::ring::layout::{Layout, LayoutId};
 
 /// The largest cluster size at which every message describes the whole cluster.
 const SMALL: usize = 24;
+/// The largest cluster whose members a newcomer requests in one go. Beyond that, many newcomers would cause a burst.
+const CATCH_UP_MAX: usize = 256;
 /// The number of randomly chosen members in each message when the cluster is too large to describe in full.
 const SAMPLE: usize = 8;
 /// The average number of nodes that contact a silent member per round.
@@ -123,6 +125,8 @@ pub struct ClusterView {
     health: Health,
     /// Whether any message has arrived since the last round.
     heard: bool,
+    /// The number of consecutive rounds without a frame from any peer.
+    pub deaf_rounds: u64,
     /// Whether this node has received an accusation against itself since the last round.
     accused: bool,
     /// Whether inputs were waiting when the current round began.
@@ -167,6 +171,7 @@ impl ClusterView {
             rumours: Rumours::default(),
             health: Health::default(),
             heard: false,
+            deaf_rounds: 0,
             accused: false,
             is_backlogged: false,
             every,
@@ -196,7 +201,7 @@ impl ClusterView {
     pub fn beliefs(&self) -> impl Iterator<Item = Belief> {
         self.members.by_node().into_iter().map(|&Peer { card: Card { node, .. }, suspected, .. }| Belief {
             node,
-            suspected,
+            suspected: suspected || self.is_isolated(),
             down: self.is_down(node),
             accusers: self.accusers(node),
         })
@@ -241,7 +246,22 @@ impl ClusterView {
 
     /// Returns whether `node` is known and is neither down nor suspected by this node.
     pub fn usable(&self, node: NodeId) -> bool {
-        !self.is_down(node) && self.members.get(node).is_some_and(|member| !member.suspected)
+        !self.is_down(node)
+            && self.members.get(node).is_some_and(|member| !member.suspected)
+            && !self.is_isolated()
+    }
+
+    /// Returns whether this node hears from nobody. It then suspects even the members that it does not watch.
+    /// Otherwise, it would discover their silence only a few at a time, which takes minutes in a large cluster.
+    fn is_isolated(&self) -> bool {
+        self.members.len() > WATCHED
+            && self.deaf_rounds > 0
+            && self.every.saturating_mul(self.deaf_rounds) > self.patience()
+    }
+
+    /// Returns whether any heartbeat of `node` has arrived. A member that is merely remembered has none.
+    pub fn has_heard(&self, node: NodeId) -> bool {
+        self.members.get(node).is_some_and(|member| member.heartbeat > 0)
     }
 
     /// Returns whether `node` is down, that is, accused by enough observers.
@@ -375,6 +395,7 @@ impl ClusterView {
             deaf: !self.heard && self.members.len() - self.down.len() > 1,
             accused: self.accused,
         });
+        self.deaf_rounds = if self.heard || paused { 0 } else { self.deaf_rounds + 1 };
         (self.heard, self.accused) = (false, false);
         self.choose_watched(now);
         let mut changes: Vec<Change> = paused.then_some(Change::Paused).into_iter().collect();
@@ -398,8 +419,8 @@ impl ClusterView {
     }
 
     fn choose_watched(&mut self, now: Instant) {
-        let watched =
-            self.ring.neighbours(self.me.card.node, |node| self.is_down(node), |node| !self.usable(node));
+        let is_suspected = |node| self.members.get(node).is_none_or(|member| member.suspected);
+        let watched = self.ring.neighbours(self.me.card.node, |node| self.is_down(node), is_suspected);
         for &node in watched.iter().filter(|node| self.watched.binary_search(node).is_err()) {
             if let Some(member) = self.members.get_mut(node) {
                 member.advanced = now;
@@ -459,6 +480,14 @@ impl ClusterView {
     /// Returns whether the layouts list a member whose description this node has not yet received.
     pub fn has_unheard(&self) -> bool {
         !self.unheard.is_empty()
+    }
+
+    /// Returns whether this node is outside `layout` and should ask for unknown members without a pause. It cannot
+    /// serve requests without them.
+    pub fn is_catching_up(&self, layout: &Layout) -> bool {
+        self.has_unheard()
+            && layout.members().len() <= CATCH_UP_MAX
+            && layout.member(self.me.card.node).is_none()
     }
 
     /// Returns a random sample of the unknown members.
@@ -601,7 +630,7 @@ impl ClusterView {
         if gossip.sender.card.node != from || from == self.me.card.node {
             return changes;
         }
-        self.heard = true;
+        (self.heard, self.deaf_rounds) = (true, 0);
         for news in gossip.others.iter().chain([&gossip.sender]) {
             changes.extend(self.hear(news, now));
         }
@@ -751,37 +780,4 @@ impl ClusterView {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::member::party::Party;
-
-    #[test]
-    fn the_invariants_detect_a_corrupt_view() {
-        let mut party = Party::new(4);
-        party.run(8, |_, _| true, |node| node != 3);
-        let sound = &party.views[0];
-        assert_eq!(sound.invariants(), Ok(()));
-        let broken = |how: fn(&mut ClusterView)| {
-            let mut view = sound.clone();
-            how(&mut view);
-            view.invariants().is_err()
-        };
-        fn member(view: &mut ClusterView) -> &mut Peer {
-            view.members.get_mut(NodeId(3)).expect("a member")
-        }
-        assert!(broken(|view| view.down.clear()));
-        assert!(broken(|view| view.down.extend([NodeId(2)])));
-        assert!(broken(|view| view.charges.clear()));
-        assert!(broken(|view| view.deck.clear()));
-        assert!(broken(|view| view.unheard.extend([NodeId(0)])));
-        assert!(broken(|view| view.unheard.extend([NodeId(2)])));
-        assert!(broken(|view| view.ring.insert(NodeId(9))));
-        assert!(broken(|view| member(view).heartbeat += 1));
-        assert!(broken(|view| member(view).card.node = NodeId(1)));
-        let mut double = sound.clone();
-        let mut myself = double.members.get(NodeId(3)).expect("a member").clone();
-        myself.card.node = NodeId(0);
-        double.members.add(myself);
-        assert!(double.invariants().is_err());
-    }
-}
+mod tests;

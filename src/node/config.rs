@@ -15,6 +15,9 @@ use crate::node::limits::{self, Limits};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage;
 
+/// The zone of a node whose configuration names none.
+pub const DEFAULT_ZONE: &str = "default";
+
 /// The default of [`Config::hint_age_max`].
 pub const HINT_AGE_MAX: Duration = Duration::from_secs(3 * 3600);
 
@@ -91,7 +94,7 @@ impl Config {
         Config {
             cluster,
             node: None,
-            site: Zone("default".into()).into(),
+            site: Zone(DEFAULT_ZONE.into()).into(),
             capacity: 1,
             seeds: alloc::vec![address.clone()],
             address,

@@ -24,11 +24,15 @@ use crate::node::message::{Message, NO_REPLY, PINGS_SINCE, TAGS_SINCE};
 use crate::node::outbox::{Outbox, Send, Target};
 use crate::node::pace::PATIENCE_MAX;
 use crate::node::request::Rejection;
-use crate::node::responses::{Absence, Responses};
+use crate::node::responses::{Absence, Responses, prompt};
 use crate::node::timer::{Timer, Timers};
 use crate::repair::exchange::Exchange;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
+
+/// A node is not silent before a request has lasted this many times as long as this node's own inputs wait. The
+/// response may be among those inputs, and the other node is probably just as busy.
+const QUEUES: u64 = 4;
 
 /// The number of waits that fit into the timeout once the waits have stopped growing.
 const WAITS_MIN: u64 = 8;
@@ -76,6 +80,7 @@ impl Shared {
             clocks,
             own,
             now,
+            waited: env.waited,
             disk,
             out,
         }
@@ -103,6 +108,8 @@ pub struct Context<'a> {
     /// Messages from this node to itself.
     pub own: &'a mut VecDeque<Message>,
     pub now: Now,
+    /// How long the step's input has waited in the driver's queue.
+    pub waited: Duration,
     pub disk: &'a mut dyn Disk,
     pub out: &'a mut Outbox,
 }
@@ -168,6 +175,9 @@ impl Context<'_> {
 
     /// Records that `node` failed to respond in time to a request sent at `asked`.
     pub fn note_absent(&mut self, node: NodeId, asked: Instant) -> Absence {
+        if self.queueing() > self.now.mono.since(asked) && !self.is_in_doubt(node) {
+            return Absence::Late;
+        }
         let retry = self.retry_silent();
         self.responses.absent(node, self.view.generation(node), asked, retry)
     }
@@ -300,15 +310,21 @@ impl Context<'_> {
         self.ops.next()
     }
 
-    /// Returns how long to wait for the replicas of `slot`: the `usual` time, or longer if slow disks or distant zones
-    /// require it. Otherwise, stand-ins would keep replacing healthy replicas, and reads would miss writes.
+    /// Returns how long to wait for the replicas of `slot`: the `usual` time, or longer if slow disks, distant zones
+    /// or queues require it. Otherwise, stand-ins would keep replacing healthy replicas, and reads would miss writes.
     pub fn patience(&self, slot: Slot, usual: Duration) -> Duration {
         let Some(placement) = self.placement else { return usual };
         let zone = self.zone();
         let is_remote = |node| placement.member(node).is_some_and(|member| member.site.zone != *zone);
         let remote =
             placement.replicas(slot).iter().copied().filter(|&node| is_remote(node) && self.usable(node));
-        usual.max(self.responses.least_patience(remote, self.config.consistency.timeout))
+        let timeout = self.config.consistency.timeout;
+        usual.max(self.queueing().min(prompt(timeout))).max(self.responses.least_patience(remote, timeout))
+    }
+
+    /// Returns how long a request may take merely because the nodes are busy.
+    fn queueing(&self) -> Duration {
+        self.waited.saturating_mul(QUEUES)
     }
 
     /// Sets a timer that fires if an operation is still pending after `patience`. Returns the timer's expiry time.

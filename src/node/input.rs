@@ -1,7 +1,7 @@
 //! Inputs: the events that a driver passes to a node.
 
 use crate::base::id::{ClientTag, NodeId};
-use crate::base::time::Now;
+use crate::base::time::{Duration, Now};
 use crate::disk::{Disk, DiskError};
 use crate::member::meter::Usage;
 use crate::node::cluster::plan::Orders;
@@ -52,11 +52,21 @@ pub struct Env<'a> {
     /// Whether another step follows immediately. If so, the node defers syncing so that a single sync covers the writes
     /// from both steps. The driver must limit how many consecutive steps set this flag.
     pub is_followed: bool,
+    /// How long the input has waited in the driver's queue.
+    pub waited: Duration,
 }
 
 impl<'a> Env<'a> {
     pub fn new(now: Now, disk: &'a mut dyn Disk, out: &'a mut Outbox) -> Env<'a> {
-        Env { now, disk, out, placement: None, usage: Usage::default(), is_followed: false }
+        Env {
+            now,
+            disk,
+            out,
+            placement: None,
+            usage: Usage::default(),
+            is_followed: false,
+            waited: Duration::ZERO,
+        }
     }
 
     /// Returns the placement under the layouts of a valid history, or `None` if those layouts cannot be in force at the

@@ -82,6 +82,18 @@ pub fn adopt(
         }
         Adopted::News => {}
     }
+    after_adoption(before, shared, cluster, at, env);
+    Ok(())
+}
+
+/// Adapts the mechanisms to the layouts that have replaced those of `before`.
+fn after_adoption(
+    before: Option<Placement>,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) {
     at.coordinator.outdated_until = Instant::ZERO;
     let is_member =
         |placement: Option<&Placement>| placement.and_then(|it| it.member(shared.identity.node)).is_some();
@@ -89,12 +101,15 @@ pub fn adopt(
         at.replica.numbering.admit(cluster.layout());
         at.repair.sweep.doubt_series();
         cluster.gossip_round(&mut shared.rng, env.out);
+    } else if before.is_none()
+        && cluster.placement().is_some_and(|it| cluster.view().is_catching_up(it.layout()))
+    {
+        cluster.gossip_round(&mut shared.rng, env.out);
     }
     if let Some(before) = before {
         at.relocate(&before, &mut shared.context(cluster.view(), cluster.placement(), env));
     }
     look_again(shared, env);
-    Ok(())
 }
 
 /// Returns whether this node has lost its layout file, and `history` is older than the last layout under which it

@@ -96,7 +96,16 @@ impl<'a> Look<'a> {
     /// Returns whether this node currently expects `node` to respond to requests.
     pub fn responds(self, node: NodeId, now: Instant) -> bool {
         let life = self.cluster.view().generation(node);
-        self.is_usable(node) && !self.shared.responses.is_silent(node, life, now)
+        self.is_usable(node)
+            && !self.cluster.links.is_broken(node)
+            && !self.shared.responses.is_silent(node, life, now)
+    }
+
+    /// Returns whether `node` is usable on evidence. After a restart, a node merely assumes that its peers are up.
+    pub fn reaches(self, node: NodeId) -> bool {
+        let view = self.cluster.view();
+        node == self.shared.identity.node
+            || view.usable(node) && view.has_heard(node) && !self.cluster.links.is_broken(node)
     }
 
     /// Returns whether a peer is waiting for the outcome of a write forwarded to this node.

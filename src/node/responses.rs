@@ -8,7 +8,8 @@
 //!   would appear late, and the extra load on stand-ins would make the cluster even busier.
 //! - A node that misses the timeout is **silent** if it has not answered any other request in the meantime. Until the
 //!   node responds again or restarts, later requests bypass it without waiting. An occasional request probes the node
-//!   to see whether it has recovered.
+//!   to see whether it has recovered. A coordinator whose own inputs queue up waits longer before it calls a node
+//!   silent.
 //! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.

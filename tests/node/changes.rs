@@ -308,28 +308,44 @@ fn with_manual_joins_a_changed_capacity_takes_effect_only_on_an_order() {
 }
 
 /// Node 5 is dead, so no change can end. Meanwhile, the machine at the address of node 4 loses its disk three times.
-#[test]
-fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost_identity() {
+fn with_three_takeovers() -> (Table, Vec<String>, Config) {
     // Node 3 plays the previous version, in which only the first member proposes automatic changes.
     let mut table = Table::with(5, |config| {
         config.join = if config.node == Some(NodeId(3)) { Join::Manual } else { Join::Auto };
     });
     let keys = table.fill(50, "v");
     let dead = table.crash(5);
-    let start_empty = |table: &mut Table, at: u64, node: u64, config: Config| {
-        table.disks.insert(at, SimDisk::new());
-        table.boot(Config { node: Some(NodeId(node)), ..config }).expect("a new node starts");
-        table.advance(A_WHILE.saturating_mul(2));
-    };
     for n in [4, 5] {
         table.step(1, Input::Order(Orders { n: Some(n), ..Orders::default() }));
         table.advance(A_WHILE);
     }
-    let in_force = |table: &Table| table.nodes[&1].look().placement().map(|it| it.history().layouts().len());
     for successor in [14, 24, 34] {
         let config = table.crash(4);
         start_empty(&mut table, 4, successor, config);
     }
+    (table, keys, dead)
+}
+
+fn start_empty(table: &mut Table, at: u64, node: u64, config: Config) {
+    table.disks.insert(at, SimDisk::new());
+    table.boot(Config { node: Some(NodeId(node)), ..config }).expect("a new node starts");
+    table.advance(A_WHILE.saturating_mul(2));
+}
+
+#[test]
+fn an_automatic_takeover_leaves_the_last_layout_for_the_dead_member() {
+    let (mut table, keys, dead) = with_three_takeovers();
+    start_empty(&mut table, 5, 15, dead);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3, 15, 34]), "{:?}", table.nodes[&1].look().status());
+    assert!(keys.iter().all(|key| table.get(5, key).0 == ["v"]));
+}
+
+#[test]
+fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost_identity() {
+    let (mut table, keys, dead) = with_three_takeovers();
+    table.step(1, Input::Order(Orders::of(NodeId(34), Order::Join)));
+    table.advance(A_WHILE);
+    let in_force = |table: &Table| table.nodes[&1].look().placement().map(|it| it.history().layouts().len());
     start_empty(&mut table, 5, 15, dead);
     assert_eq!((in_force(&table), table.nodes[&1].look().has_no_room()), (Some(6), true));
 

@@ -14,7 +14,7 @@ use kvsim::node::wire::Sender;
 use kvsim::quorum::ballot::{self, Ballot};
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
-use kvsim::real::host::report::Outage;
+use kvsim::real::host::report::{Outage, slots_served};
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -185,6 +185,74 @@ fn a_change_is_refused_if_it_would_leave_keys_without_a_responsive_majority() {
     }
     assert_eq!(refusal(&table, Change::Member(Order::Leave, "n3".into())), None);
     assert_eq!(refusal(&table, Change::Replicas(4)), None);
+}
+
+#[test]
+fn a_dead_rack_must_be_removed_in_one_step_if_the_layouts_would_not_suffice() {
+    let mut table = Table::zoned(18, 3, |_| {});
+    let rack = [3, 6, 9, 12, 15, 18];
+    let leaves = rack.map(|node| Change::Member(Order::Leave, format!("n{node}")));
+    rack[..5].iter().for_each(|&node| drop(table.crash(node)));
+    table.advance(A_WHILE);
+    assert_eq!(refusal(&table, leaves[0].clone()), None);
+    table.crash(rack[5]);
+    table.advance(A_WHILE);
+    let error = refusal(&table, leaves[0].clone()).expect("the change is refused");
+    assert!(rack.iter().all(|node| error.contains(&format!("--remove n{node}"))), "{error}");
+    assert_eq!(answer(table.nodes[&1].look(), &Ask::Order(leaves.into()), table.now).err(), None);
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_until_it_hears_from_its_peers() {
+    let mut table = Table::new(3);
+    table.put(1, "k", "v");
+    table.partition(&[1]);
+    let config = table.crash(1);
+    table.boot(config).expect("the node starts");
+    assert!(table.nodes[&1].look().is_usable(NodeId(2)));
+    assert_eq!(slots_served(table.nodes[&1].look(), NodeId(1)), 0);
+    table.heal();
+    table.advance(Duration::from_secs(2));
+    assert_eq!(slots_served(table.nodes[&1].look(), NodeId(1)), u32::from(SLOTS));
+}
+
+#[test]
+fn clients_are_steered_away_from_a_member_that_receives_nothing() {
+    let mut table = Table::new(3);
+    table.cut.extend([(1, 3), (2, 3)]);
+    table.advance(A_WHILE);
+    let look = table.nodes[&1].look();
+    assert!(look.is_usable(NodeId(3)));
+    assert_eq!([2, 3].map(|node| look.responds(NodeId(node), table.now)), [true, false]);
+}
+
+#[test]
+fn the_members_of_a_new_process_join_together() {
+    let mut table = Table::new(3);
+    for node in 4..=6 {
+        let mut config = config(node, 3);
+        config.site.host = Some("new".into());
+        table.disks.insert(node, SimDisk::new());
+        table.boot(config).expect("the node starts");
+        table.advance(Duration::from_millis(1200));
+    }
+    table.advance(A_WHILE);
+    assert_eq!((table.nodes[&1].look().status().layout, table.members(1)), (2, Some((1..=6).collect())));
+}
+
+#[test]
+fn the_first_zones_take_effect_together_after_a_rolling_restart() {
+    let mut table = Table::new(4);
+    for node in 1..=4 {
+        assert_eq!(table.nodes[&1].look().status().layout, 1);
+        assert_eq!(ask(&table, &Ask::Status, &Task::Status).1.contains("first zones"), node > 1);
+        let mut config = table.crash(node);
+        config.site.zone = crate::table::zone(node, 2);
+        table.boot(config).expect("the node starts");
+        table.advance(A_WHILE);
+    }
+    let look = table.nodes[&1].look();
+    assert_eq!((look.status().layout, look.changed_members()), (2, vec![]));
 }
 
 #[test]

@@ -51,6 +51,23 @@ fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
 }
 
 #[test]
+fn concurrent_commands_with_many_keys_slow_down_instead_of_failing() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "");
+    node.start();
+    node.connect().insist(&["SET", "k", "v"]);
+    let mut clients: Vec<Client> = (0..150).map(|_| greeted(&node)).collect();
+    // The session sends the smaller command itself, and leaves the larger one to a task.
+    for keys in [100, 200] {
+        let command = [vec!["EXISTS"], vec!["k"; keys]].concat();
+        clients.iter_mut().for_each(|client| client.send(&command));
+        for client in &mut clients {
+            assert_eq!(client.receive().expect("a reply"), Value::Integer(keys as i64));
+        }
+    }
+}
+
+#[test]
 fn a_start_without_enough_descriptors_does_not_blame_the_directory() {
     let scratch = Scratch::new();
     let mut node = node(&scratch, "");

@@ -235,6 +235,10 @@ impl Siblings {
         if let Some(holds) = self.holds_all().into_iter().find(differs) {
             return Err(EditError::Type { holds });
         }
+        if wanted == Holds::Leaf(Kind::Set) {
+            // The key's types have just been checked, and assembling the set would be costly.
+            return Ok(());
+        }
         let differs = |leaf: &Leaf| match leaf {
             Leaf::Register(text) => kind != Some(Kind::Register) && !counts_on(Some(text)),
             _ => Some(leaf.kind()) != kind,
@@ -262,14 +266,12 @@ impl Siblings {
                 Ok((Some(dot), self.counted(edit)))
             }
             Update::Add(member) => {
-                let known =
-                    self.take_parts(field, |part| part.content == PartContent::Member(member.clone()));
+                let known = self.take_parts(field, |part| part.member() == Some(member));
                 let dot = self.leave(write, field, PartContent::Member(member.clone()));
                 Ok((Some(dot), i64::from(known.is_empty())))
             }
             Update::TakeOut(member) => {
-                let known =
-                    self.take_parts(field, |part| part.content == PartContent::Member(member.clone()));
+                let known = self.take_parts(field, |part| part.member() == Some(member));
                 Ok((None, i64::from(!known.is_empty())))
             }
             Update::Assign(value) => {

@@ -1,6 +1,6 @@
 //! [`View`]: the value computed from a key's parts.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -124,13 +124,13 @@ impl<V: Value> SiblingsOf<V> {
     /// with different types.
     pub fn holds_all(&self) -> BTreeSet<Holds> {
         let (assigned, mut all) = (self.assigned(), BTreeSet::new());
-        for (field, parts) in self.fields() {
-            match field {
-                Some(_) if all.contains(&Holds::Map) => {}
-                Some(_) => all.extend((!Leaf::all(&parts, None).is_empty()).then_some(Holds::Map)),
-                None => all.extend(Leaf::all(&parts, assigned).iter().map(|leaf| Holds::Leaf(leaf.kind()))),
-            }
-        }
+        // Every edit asks for the types, so neither a set nor a hash is assembled here.
+        let mut own: Vec<&TypedPart> = self.field(None).filter(|part| part.member().is_none()).collect();
+        own.extend(self.field(None).find(|part| part.member().is_some()));
+        all.extend(Leaf::all(&own, assigned).iter().map(|leaf| Holds::Leaf(leaf.kind())));
+        let mut fields =
+            self.parts().iter().filter(|part| !part.is_record()).filter_map(|part| part.field.as_ref());
+        all.extend(fields.any(|field| !self.leaves(Some(field)).is_empty()).then_some(Holds::Map));
         // If a client has incremented an assigned integer, the integer is treated as part of the counter rather than as
         // a plain value.
         if assigned.is_some() && !all.contains(&Holds::Leaf(Kind::Counter)) {
@@ -141,8 +141,9 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the key's convergent type, ignoring any plain values.
     pub fn holds_parts(&self) -> Option<Holds> {
-        let live = self.fields().into_iter().filter_map(|(field, parts)| {
-            let leaf = Leaf::all(&parts, None).pop()?;
+        let sorted = self.sorted_by_field();
+        let live = fields(&sorted).filter_map(|(field, parts)| {
+            let leaf = Leaf::all(parts, None).pop()?;
             Some(if field.is_some() { Holds::Map } else { Holds::Leaf(leaf.kind()) })
         });
         live.max()
@@ -160,22 +161,26 @@ impl<V: Value> SiblingsOf<V> {
             Holds::Plain => None,
             Holds::Leaf(_) => self.leaves(None).into_iter().next().map(View::Leaf),
             Holds::Map => {
-                let fields = self.fields().into_iter().filter_map(|(field, parts)| Some((field?, parts)));
+                let sorted = self.sorted_by_field();
+                let fields = fields(&sorted).filter_map(|(field, parts)| Some((field?, parts)));
                 let leaves = fields.flat_map(|(field, parts)| {
-                    Leaf::all(&parts, None).into_iter().map(move |leaf| (field.clone(), leaf))
+                    Leaf::all(parts, None).into_iter().map(move |leaf| (field.clone(), leaf))
                 });
                 Some(View::Map(leaves.collect()))
             }
         }
     }
 
-    fn fields(&self) -> BTreeMap<Option<&Bytes>, Vec<&TypedPart>> {
-        let mut fields: BTreeMap<Option<&Bytes>, Vec<&TypedPart>> = BTreeMap::new();
-        for part in self.parts() {
-            fields.entry(part.field.as_ref()).or_default().push(part);
-        }
-        fields
+    fn sorted_by_field(&self) -> Vec<&TypedPart> {
+        let mut parts: Vec<&TypedPart> = self.parts().iter().collect();
+        parts.sort_by_key(|&part| &part.field);
+        parts
     }
+}
+
+/// Groups parts that are `sorted` by field.
+fn fields<'a>(sorted: &'a [&'a TypedPart]) -> impl Iterator<Item = (Option<&'a Bytes>, &'a [&'a TypedPart])> {
+    sorted.chunk_by(|one, next| one.field == next.field).map(|parts| (parts[0].field.as_ref(), parts))
 }
 
 #[cfg(test)]

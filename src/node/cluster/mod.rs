@@ -305,11 +305,16 @@ impl Cluster {
     }
 
     pub fn on_gossip(&mut self, sender: Sender, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
-        let from = sender.node;
+        let (from, known) = (sender.node, self.view.count());
         let changes = self.view.merge(from, gossip, env.now.mono);
         self.note_version(sender);
         if gossip.answers(self.view.own_news().card.node) {
             self.links.clear(from);
+            if self.view.count() > known
+                && self.placement().is_some_and(|it| self.view.is_catching_up(it.layout()))
+            {
+                self.gossip_to(from, Audience::Anybody, rng, env.out);
+            }
         }
         self.note_changes(&changes, env.out);
         if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
@@ -355,6 +360,7 @@ impl Cluster {
 
     /// Learns a peer's version and layout from the header of one of its frames.
     pub fn on_header(&mut self, from: Sender, out: &mut Outbox) {
+        self.view.deaf_rounds = 0;
         self.note_version(from);
         self.hear_of(from.layout, from.node, out);
     }
@@ -417,6 +423,7 @@ impl Cluster {
             match change {
                 Change::Joined(card) => {
                     self.met.insert(card.node, card.clone());
+                    self.turn.meet(card, self.placement.as_ref());
                     self.seeds.iter_mut().for_each(|seed| seed.hear_of(card));
                     out.addresses.push((card.node, Some(card.address.clone())));
                 }

@@ -12,9 +12,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
+use crate::base::site::Site;
 use crate::member::gossip::{Card, Join, TransferProgress};
 use crate::member::view::ClusterView;
 use crate::node::cluster::turn::Role;
+use crate::node::config::DEFAULT_ZONE;
 use crate::ring::history::History;
 use crate::ring::layout::{CAPACITY_SUM_MAX, Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
@@ -223,9 +225,7 @@ pub fn next(
     let admits =
         |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
     lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
-    let is_new = members != current.members() || n != current.n || !lost.is_empty();
-    update_hosts(&mut members, known.iter().map(|(card, _)| *card));
-    is_new.then(|| successor(placement, n, members, lost, is_ordered))?
+    successor(placement, (n, members, lost), is_ordered, view)
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
@@ -245,16 +245,43 @@ fn updated(member: &Member, card: &Card, ongoing: Option<&History>) -> Member {
     }
 }
 
-/// Returns the next layout, or `None` if it would needlessly reduce the number of copies. A mistake in the `host`
-/// settings must not do that on its own.
+/// Keeps all members of a cluster without zones in the default zone while only some are configured with another. In a
+/// rolling restart, the first member would otherwise be alone in its zone, and would receive a copy of every key.
+fn defer_first_zones(members: &mut [Member], current: &Layout, known: &[(&Card, bool)]) {
+    let is_default = |site: &Site| &*site.zone.0 == DEFAULT_ZONE;
+    let staying = known.iter().map(|(card, _)| card).filter(|card| {
+        current.member(card.node).is_some() && members.binary_search_by_key(&card.node, |it| it.node).is_ok()
+    });
+    let is_mixed =
+        || [true, false].iter().all(|&it| staying.clone().any(|card| is_default(&card.site) == it));
+    if current.members().iter().all(|member| is_default(&member.site)) && is_mixed() {
+        members.iter_mut().for_each(|member| member.site.zone.0 = DEFAULT_ZONE.into());
+    }
+}
+
+/// Returns the next layout, or `None` if it would change nothing, has to wait, or would needlessly reduce the number of
+/// copies. A mistake in the `host` settings must not do that on its own.
 fn successor(
     placement: &Placement,
-    n: u8,
-    mut members: Vec<Member>,
-    lost: Vec<NodeId>,
+    (n, mut members, lost): (u8, Vec<Member>, Vec<NodeId>),
     is_ordered: bool,
+    view: &ClusterView,
 ) -> Option<Result<Layout, LayoutError>> {
     let (current, is_optional) = (placement.layout(), !is_ordered && lost.is_empty());
+    let is_same = |members: &[Member]| members == current.members() && n == current.n && lost.is_empty();
+    if is_same(&members) {
+        return None;
+    }
+    let known = view.members();
+    update_hosts(&mut members, known.iter().map(|(card, _)| *card));
+    if !is_ordered {
+        defer_first_zones(&mut members, current, &known);
+        // The last layout must replace all dead members, because the change may wait for the data of any of them.
+        let blocks = |node| members.iter().any(|it| it.node == node);
+        if is_same(&members) || placement.history().room() == 1 && view.silent().any(blocks) {
+            return None;
+        }
+    }
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
     let loses_copies = |next: &Layout| is_optional && next.copies() < current.copies();

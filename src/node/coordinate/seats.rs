@@ -9,6 +9,9 @@ use crate::node::context::Context;
 use crate::ring::placement::Placement;
 use crate::ring::preference;
 
+/// The number of nodes that a request asks for the hints of a replica if that replica alone is unusable.
+const KEEPERS_OF_ONE: usize = 2;
+
 /// The nodes standing in for unresponsive replicas.
 pub struct StandIns {
     /// The stand-ins, each paired with the replica it stands in for.
@@ -75,5 +78,20 @@ pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> 
     let replicas = placement.replicas(slot);
     let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
     let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && ctx.responds(*node));
+    // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
+    // cluster, and a write that the other replicas have missed has left hints for those replicas too.
+    let (dead, mut asked) = (only_dead_replica(placement, slot, ctx), 0);
+    let keepers = keepers.filter(|&node| {
+        asked += 1;
+        asked <= KEEPERS_OF_ONE || replicas.iter().any(|&it| Some(it) != dead && known.keeps(node, it))
+    });
     keepers.take(ctx.config.limits.keepers_asked).collect()
+}
+
+/// Returns the unusable replica of `slot` if all the others respond and form a majority.
+fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
+    let replicas = placement.replicas(slot);
+    let mut absent = replicas.iter().copied().filter(|&node| !ctx.responds(node));
+    let dead = absent.next().filter(|&node| !ctx.usable(node))?;
+    (absent.next().is_none() && replicas.len() > 2 && !placement.history().is_changing()).then_some(dead)
 }

@@ -53,6 +53,9 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
         orders::check_abort(&orders, placement)?;
     }
     orders::check_availability(&orders, look, placement, &after)?;
+    if changes.iter().all(|change| matches!(change, Change::Member(..))) {
+        orders::check_room(&orders, look, placement, &after)?;
+    }
     let plan = plan(&orders, look, (placement, &after), &status);
     // Two changes that are each harmless could add up to one that neither operator has seen.
     let orders = Orders { basis: Some(placement.id()), ..orders };

@@ -1,14 +1,14 @@
 //! [`Inbox`]: the bounded queue of all inputs to the node.
 //!
-//! Both the number of queued events and their total size are bounded. Clients can fill only half of the queue. If they
-//! could fill it completely, responses from peers would be dropped, in-flight requests would time out, and an overload
-//! would turn into an outage.
+//! Peers and clients have separate limits on the number and size of their queued events, so neither can lock out the
+//! other. If clients could fill the queue, responses from peers would be dropped, in-flight requests would time out,
+//! and an overload would turn into an outage.
 
 use std::boxed::Box;
 use std::string::String;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::vec;
 use std::vec::Vec;
 
@@ -32,11 +32,13 @@ use crate::repair::refetch::Place;
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::{JobId, JobResult, SyncTicket};
 
-/// The maximum number of queued events. A batch counts as one event per request.
+/// The maximum number of queued frames, and of queued client requests.
 const EVENTS_MAX: usize = 8192;
-/// The maximum total size of all queued keys, values and frames, in bytes.
+/// The maximum total size of the queued frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
-/// Dividing the two limits above by this number gives the limits for clients.
+/// The same limit for clients. By default, it has room for a value of the maximum size from each connection.
+const CLIENT_BYTES_MAX: usize = 192 << 20;
+/// Dividing [`EVENTS_MAX`] and [`BYTES_MAX`] by this number gives the load at which connections stop pipelining.
 const CLIENT_SHARE: usize = 2;
 /// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
 /// out clients.
@@ -52,7 +54,7 @@ const WHOLE: usize = 1024;
 const _: () = {
     // The largest frame must fit in an empty inbox, and the largest request must fit in the clients' share.
     assert!(crate::base::limits::FRAME_MAX < BYTES_MAX);
-    assert!(crate::real::redis::resp::REQUEST_MAX < BYTES_MAX / CLIENT_SHARE);
+    assert!(crate::real::redis::resp::REQUEST_MAX < CLIENT_BYTES_MAX);
 };
 
 /// An event for the node's owner.
@@ -235,14 +237,22 @@ pub struct Full;
 
 struct Queued {
     event: Event,
-    /// The number of bytes that count towards [`BYTES_MAX`], or `None` if the event is exempt from the limits.
+    /// The number of bytes that count towards the limit, or `None` if the event is exempt from the limits.
     bytes: Option<usize>,
+    arrived: Instant,
+}
+
+/// The queued events of all peers or of all clients. A batch counts as one event per request.
+#[derive(Debug, Default)]
+struct Occupancy {
+    events: AtomicUsize,
+    bytes: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
 struct Load {
-    events: AtomicUsize,
-    bytes: AtomicUsize,
+    peers: Occupancy,
+    clients: Occupancy,
     /// The number of client requests in progress.
     open: AtomicUsize,
     /// The number of client requests dropped because the inbox was full.
@@ -279,6 +289,7 @@ pub struct Inbox {
 #[derive(Debug)]
 pub struct Outlet {
     queue: UnboundedReceiver<Queued>,
+    waited: Duration,
     load: Arc<Load>,
 }
 
@@ -286,21 +297,19 @@ pub struct Outlet {
 pub fn new() -> (Inbox, Outlet) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let load = Arc::new(Load::default());
-    (Inbox { queue: sender, load: load.clone() }, Outlet { queue: receiver, load })
+    (Inbox { queue: sender, load: load.clone() }, Outlet { queue: receiver, waited: Duration::ZERO, load })
 }
 
 impl Inbox {
     /// Queues a frame from a peer. `bytes` is the frame's length.
     pub fn offer_peer(&self, from: Sender, message: Message, bytes: usize) -> Result<(), Full> {
         let is_repair = matches!(message, Message::Store { op: NO_REPLY, .. });
-        let exceeds = |load: &AtomicUsize, max| load.load(Ordering::Relaxed) > max;
-        if is_repair
-            && (exceeds(&self.load.bytes, REPAIR_MAX) || exceeds(&self.load.events, REPAIR_EVENTS_MAX))
-        {
+        let queue = self.queue();
+        if is_repair && (queue.bytes > REPAIR_MAX || queue.events > REPAIR_EVENTS_MAX) {
             // The next repair round resends the data.
             return Err(Full);
         }
-        self.offer(Event::Peer { from, message }, bytes, 1).inspect_err(|Full| {
+        self.offer(Event::Peer { from, message }, bytes, BYTES_MAX).inspect_err(|Full| {
             self.load.refused_frames.fetch_add(1, Ordering::Relaxed);
         })
     }
@@ -314,7 +323,7 @@ impl Inbox {
             _ => 0,
         };
         let count = event.count();
-        if self.offer(event, bytes, CLIENT_SHARE).is_err() {
+        if self.offer(event, bytes, CLIENT_BYTES_MAX).is_err() {
             self.load.refused_requests.fetch_add(count as u64, Ordering::Relaxed);
         }
     }
@@ -331,16 +340,8 @@ impl Inbox {
         assert!(before >= requests, "more requests finished than were in progress");
     }
 
-    /// Returns the maximum number of in-flight requests per connection. The limit stays at `max` until the load reaches
-    /// 50%, then falls to one as the load grows. Concurrent pipelines therefore slow down instead of being rejected,
-    /// and an idle connection can always start a request.
-    pub fn depth(&self, max: usize) -> usize {
-        let share = |count: &AtomicUsize, most: usize| count.load(Ordering::Relaxed).min(most) * WHOLE / most;
-        let open = share(&self.load.open, OPEN_MANY);
-        let events = share(&self.load.events, EVENTS_MAX / CLIENT_SHARE);
-        let bytes = share(&self.load.bytes, BYTES_MAX / CLIENT_SHARE);
-        let room = WHOLE - open.max(events).max(bytes);
-        (2 * max * room / WHOLE).clamp(1, max)
+    pub fn queue(&self) -> Queue {
+        self.load.queue()
     }
 
     /// Returns how long a connection must wait after each write before reading more input. The delay is zero unless the
@@ -368,29 +369,44 @@ impl Inbox {
     /// alarms and the stop event.
     pub fn deliver(&self, event: Event) {
         // If the owner has exited, the event is no longer relevant.
-        let _ended = self.queue.send(Queued { event, bytes: None });
+        let _ended = self.queue.send(Queued { event, bytes: None, arrived: Instant::now() });
     }
 
-    fn offer(&self, event: Event, bytes: usize, share: usize) -> Result<(), Full> {
+    fn offer(&self, event: Event, bytes: usize, bytes_max: usize) -> Result<(), Full> {
         // The event is counted before the check so that two senders cannot both claim the last free position in the
         // queue.
-        let count = event.count();
-        let events = self.load.events.fetch_add(count, Ordering::Relaxed) + count;
-        let total = self.load.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let refused = match events <= EVENTS_MAX / share && total <= BYTES_MAX / share {
-            true => match self.queue.send(Queued { event, bytes: Some(bytes) }) {
+        let (count, used) = (event.count(), self.load.of(&event));
+        let events = used.events.fetch_add(count, Ordering::Relaxed) + count;
+        let total = used.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let refused = match events <= EVENTS_MAX && total <= bytes_max {
+            true => match self.queue.send(Queued { event, bytes: Some(bytes), arrived: Instant::now() }) {
                 Ok(()) => return Ok(()),
                 Err(unsent) => unsent.0.event,
             },
             false => event,
         };
-        self.load.remove(count, bytes);
+        used.remove(count, bytes);
         refused.refuse();
         Err(Full)
     }
 }
 
 impl Load {
+    fn of(&self, event: &Event) -> &Occupancy {
+        if let Event::Peer { .. } = event { &self.peers } else { &self.clients }
+    }
+
+    fn queue(&self) -> Queue {
+        let read = |count: &AtomicUsize| count.load(Ordering::Relaxed);
+        Queue {
+            events: read(&self.peers.events) + read(&self.clients.events),
+            bytes: read(&self.peers.bytes) + read(&self.clients.bytes),
+            requests: read(&self.open),
+        }
+    }
+}
+
+impl Occupancy {
     fn remove(&self, events: usize, bytes: usize) {
         self.events.fetch_sub(events, Ordering::Relaxed);
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -429,9 +445,12 @@ impl Outlet {
 
     /// Returns the node's current backlog.
     pub fn queue(&self) -> Queue {
-        let [events, bytes, requests] =
-            [&self.load.events, &self.load.bytes, &self.load.open].map(|count| count.load(Ordering::Relaxed));
-        Queue { events, bytes, requests }
+        self.load.queue()
+    }
+
+    /// Returns how long the latest event has waited, or zero if the queue has since been found empty.
+    pub fn waited(&self) -> Duration {
+        self.waited
     }
 
     /// Waits up to `wait` for the next event. If `wait` is `None`, waits indefinitely.
@@ -440,21 +459,38 @@ impl Outlet {
             None => self.queue.recv().await,
             Some(wait) => tokio::time::timeout(wait, self.queue.recv()).await.ok().flatten(),
         };
-        queued.map(|queued| self.taken(queued))
+        self.taken(queued)
     }
 
     /// Returns the next event, if any.
     pub fn take(&mut self) -> Option<Event> {
-        let queued = self.queue.try_recv().ok()?;
-        Some(self.taken(queued))
+        let queued = self.queue.try_recv().ok();
+        self.taken(queued)
     }
 
-    fn taken(&self, queued: Queued) -> Event {
-        if let Some(bytes) = queued.bytes {
-            self.load.remove(queued.event.count(), bytes);
+    fn taken(&mut self, queued: Option<Queued>) -> Option<Event> {
+        self.waited = queued.as_ref().map_or(Duration::ZERO, |queued| queued.arrived.elapsed());
+        let Queued { event, bytes, .. } = queued?;
+        if let Some(bytes) = bytes {
+            self.load.of(&event).remove(event.count(), bytes);
         }
-        queued.event
+        Some(event)
     }
+}
+
+/// Returns the maximum number of in-flight requests per connection, given the `queues` of a process's members. The
+/// limit stays at `max` until the load reaches 50%, then falls to one as the load grows. Concurrent pipelines therefore
+/// slow down instead of being rejected, and an idle connection can always start a request.
+pub fn depth(queues: impl Iterator<Item = Queue>, max: usize) -> usize {
+    let share = |count: usize, most: usize| count.min(most) * WHOLE / most;
+    let (mut load, mut open) = (0, 0);
+    for Queue { events, bytes, requests } in queues {
+        open += requests;
+        let queued = share(events, EVENTS_MAX / CLIENT_SHARE).max(share(bytes, BYTES_MAX / CLIENT_SHARE));
+        // The requests of all members' connections can end up in one inbox.
+        load = load.max(queued).max(share(requests, OPEN_MANY)).max(share(open, EVENTS_MAX / CLIENT_SHARE));
+    }
+    (2 * max * (WHOLE - load) / WHOLE).clamp(1, max)
 }
 
 fn payload(command: &Command) -> usize {
@@ -497,40 +533,54 @@ mod tests {
     fn a_batch_counts_as_one_event_per_request_and_is_refused_as_a_whole() {
         let (inbox, mut outlet) = new();
         let (replies, mut answers) = tokio::sync::mpsc::unbounded_channel();
-        inbox.offer_client(gets(EVENTS_MAX as u64 / 2 - 2, &replies));
+        inbox.offer_client(gets(EVENTS_MAX as u64 - 2, &replies));
         inbox.offer_client(gets(3, &replies));
         let refused = std::iter::from_fn(|| answers.try_recv().ok()).flatten().map(|(origin, answer)| {
             assert_eq!(answer.outcome(), Some(Outcome::Rejected(Rejection::Overloaded)));
             origin.seq
         });
         assert_eq!(refused.collect::<Vec<_>>(), [0, 1, 2]);
-        assert_eq!((outlet.refused(), outlet.queue().events), ((3, 0), EVENTS_MAX / 2 - 2));
+        assert_eq!((outlet.refused(), outlet.queue().events), ((3, 0), EVENTS_MAX - 2));
         outlet.take().expect("the first batch is queued");
         assert_eq!((outlet.queue().events, outlet.queue().bytes), (0, 0));
     }
 
+    const PEER: Sender = Sender {
+        node: NodeId(2),
+        generation: Generation::nth(1),
+        layout: LayoutId { founding: 0, version: 1 },
+        version: crate::node::wire::VERSION,
+    };
+
     #[test]
-    fn clients_can_fill_half_the_inbox_and_peers_can_fill_all_of_it() {
+    fn peers_and_clients_cannot_lock_each_other_out() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        (0..EVENTS_MAX).for_each(|_| inbox.offer_client(get(&replies)));
-        assert_eq!(outlet.queue().events, EVENTS_MAX / 2);
-        let peer = || inbox.offer(get(&replies), 100, 1);
-        assert_eq!((0..EVENTS_MAX).take_while(|_| peer().is_ok()).count(), EVENTS_MAX / 2);
-        assert_eq!(peer(), Err(Full));
+        for _ in 0..=EVENTS_MAX {
+            inbox.offer_client(get(&replies));
+            let _full = inbox.offer_peer(PEER, Message::LayoutWanted, 100);
+        }
+        assert_eq!(outlet.refused(), (1, 1));
         inbox.deliver(Event::Stop);
-
         let drained = std::iter::from_fn(|| outlet.take()).count();
-        assert_eq!(drained, EVENTS_MAX + 1, "a full inbox should still accept the stop event");
-        inbox.offer_client(get(&replies));
-        assert!(outlet.take().is_some(), "the inbox should have room again");
+        assert_eq!(drained, 2 * EVENTS_MAX + 1, "a full inbox should still accept the stop event");
+        assert_eq!((outlet.queue().events, outlet.queue().bytes), (0, 0));
+    }
+
+    #[test]
+    fn the_outlet_reports_how_long_an_event_has_waited() {
+        let ((inbox, mut outlet), pause) = (new(), Duration::from_millis(2));
+        inbox.deliver(Event::Stop);
+        std::thread::sleep(pause);
+        assert!(outlet.take().is_some() && outlet.waited() >= pause);
+        assert!(outlet.take().is_none() && outlet.waited().is_zero());
     }
 
     #[test]
     fn the_inbox_limits_the_total_size_of_its_events() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        let offer = || inbox.offer(get(&replies), BYTES_MAX / 4, 1);
+        let offer = || inbox.offer(get(&replies), CLIENT_BYTES_MAX / 4, CLIENT_BYTES_MAX);
         assert_eq!((0..8).filter(|_| offer().is_ok()).count(), 4);
         outlet.take().expect("four events are queued");
         assert_eq!(offer(), Ok(()));
@@ -544,17 +594,10 @@ mod tests {
     fn repair_traffic_leaves_room_for_clients() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        let layout = LayoutId { founding: 0, version: 1 };
-        let from = Sender {
-            node: NodeId(2),
-            generation: Generation::nth(1),
-            layout,
-            version: crate::node::wire::VERSION,
-        };
         for bytes in [200, 1 << 20] {
             let store = |op| {
                 let (key, siblings) = (Bytes::from("key"), Arc::new(Siblings::default()));
-                inbox.offer_peer(from, Message::Store { op, key, siblings, early: false }, bytes)
+                inbox.offer_peer(PEER, Message::Store { op, key, siblings, early: false }, bytes)
             };
             assert!((0..).take_while(|_| store(NO_REPLY).is_ok()).count() > 0);
             assert_eq!(store(OpId(1)), Ok(()));
@@ -568,17 +611,25 @@ mod tests {
     fn the_per_connection_limit_shrinks_as_the_inbox_fills() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        assert_eq!(inbox.depth(100), 100);
+        let limit = || depth([inbox.queue()].into_iter(), 100);
+        assert_eq!(limit(), 100);
         for (open, depth) in [(OPEN_MANY / 2, 100), (OPEN_MANY / 4, 50), (OPEN_MANY / 4, 1), (OPEN_MANY, 1)] {
             inbox.begun(open);
-            assert_eq!(inbox.depth(100), depth);
+            assert_eq!(limit(), depth);
         }
         inbox.ended(2 * OPEN_MANY);
-        assert_eq!(inbox.depth(100), 100);
-        while inbox.offer(get(&replies), 0, CLIENT_SHARE).is_ok() {}
-        assert_eq!(inbox.depth(100), 1, "the clients' share should be full");
+        assert_eq!(limit(), 100);
+        while inbox.offer(get(&replies), 0, BYTES_MAX).is_ok() {}
+        assert_eq!(limit(), 1, "the clients' share should be full");
         while outlet.take().is_some() {}
-        inbox.offer(get(&replies), BYTES_MAX * 3 / 8, 1).expect("the inbox is empty");
-        assert_eq!(inbox.depth(100), 50, "the limit should halve when the clients' share is 75% full");
+        inbox.offer(get(&replies), BYTES_MAX * 3 / 8, BYTES_MAX).expect("the inbox is empty");
+        assert_eq!(limit(), 50, "the limit should halve when the clients' share is 75% full");
+    }
+
+    #[test]
+    fn the_limit_depends_on_all_members_of_a_process() {
+        let queue = |events, requests| Queue { events, bytes: 0, requests };
+        assert_eq!(depth([queue(0, 0), queue(EVENTS_MAX, 0)].into_iter(), 100), 1);
+        assert_eq!([2, 8].map(|members| depth((0..members).map(|_| queue(0, OPEN_MANY / 2)), 100)), [100, 1]);
     }
 }

@@ -196,6 +196,35 @@ pub fn check_availability(
     }
 }
 
+/// Returns an error if a change would wait for more dead members than could still be removed one at a time. Each
+/// removal adds a layout, and none is retired while a dead member has slots to fetch or to hand over.
+pub fn check_room(orders: &Orders, look: Look, before: &Placement, after: &Placement) -> Result<(), String> {
+    let gains = |node| (0..SLOTS).map(Slot).any(|slot| after.owns(node, slot) && !before.keeps(node, slot));
+    let dead: Vec<NodeId> = look.down().filter(|&node| after.member(node).is_some()).collect();
+    let removes_dead = orders.nodes.iter().any(|(&node, order)| order.leaves() && !look.is_usable(node));
+    let waits = || dead.iter().any(|&node| before.history().is_changing() || gains(node));
+    if !removes_dead && before.history().room() == 1 && waits() {
+        return Err(format!(
+            "ERR only one more layout fits: restart {}, or remove or replace them in the same step \
+             (`kvnode cluster commit --add NODE --remove NODE ...`)",
+            spaced(&dead)
+        ));
+    }
+    if !removes_dead || dead.len() < before.history().room() || !waits() {
+        return Ok(());
+    }
+    let all = orders.nodes.iter().chain(dead.iter().map(|node| (node, &Order::Leave)));
+    let options: Vec<String> = all
+        .map(|(node, order)| format!("--{} {node}", if order.leaves() { "remove" } else { "add" }))
+        .collect();
+    Err(format!(
+        "ERR data would move to members that are also down, and they are too many to remove one at a time: restart \
+         them, or remove them together with `kvnode cluster commit {}`; add `--force` to that command to \
+         abandon any data that only they have",
+        options.join(" ")
+    ))
+}
+
 /// Returns an error if an abort would abandon a majority of a slot's new replicas. If those nodes are merely cut off,
 /// they may have completed the change among themselves and acknowledged writes since.
 pub fn check_abort(orders: &Orders, placement: &Placement) -> Result<(), String> {
@@ -219,6 +248,7 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
     let member = status.members.iter().find(|member| member.node == node);
     let is_awaited = member.is_some_and(|member| member.is_awaited);
     match order {
+        _ if look.placement().is_some_and(|placement| placement.history().room() == 0) => BUSY.into(),
         Order::ForceLeave if is_awaited => {
             format!("ERR {node} has already left, and the other nodes are still fetching its data")
         }

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::base::bytes::Bytes;
+use crate::base::time;
 use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
@@ -38,6 +39,9 @@ use crate::storage::{Job, JobId};
 
 /// The number of inputs after which the owner sends the resulting frames and yields to other tasks.
 const BATCH: usize = 256;
+/// The time after which a batch ends early. No frame is sent during a batch, so a batch of costly inputs would make
+/// this node and its peers look silent to each other.
+const BATCH_TIME: Duration = Duration::from_millis(4);
 /// The batch size at which the node counts as busy. The owner then polls the sockets again to enlarge the batch,
 /// because a sync or a write to a peer costs about the same regardless of how many inputs it serves.
 const BUSY: usize = 4;
@@ -157,9 +161,9 @@ impl Owner {
         } else {
             self.outlet.next(wait).await
         };
-        let (mut left, mut has_polled) = (BATCH, false);
+        let (mut left, mut has_polled, began) = (BATCH, false, std::time::Instant::now());
         while let Some(event) = next {
-            left = left.saturating_sub(weight(&event));
+            left = if began.elapsed() < BATCH_TIME { left.saturating_sub(weight(&event)) } else { 0 };
             if left == 0 || is_read(&event) {
                 self.syncs.note_demand();
             }
@@ -189,9 +193,11 @@ impl Owner {
     fn begin(&mut self, Batch { requests, replies }: Batch) -> Option<Ended> {
         let now = self.clock.now();
         let usage = self.gauges.read(now.mono, self.outlet.refused());
+        let waited = self.waited();
         let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
         for (tag, Asked { request, wants_context, .. }) in tags.zip(requests) {
-            let mut env = Env { is_followed: true, usage, ..Env::new(now, &mut self.disk, &mut self.out) };
+            let mut env =
+                Env { is_followed: true, usage, waited, ..Env::new(now, &mut self.disk, &mut self.out) };
             self.node.step(Input::Client { tag, request, wants_context }, &mut env);
             // The next step may change the sender details, so frames must be sent before that step.
             if !self.out.sends.is_empty() && self.execute().is_some() {
@@ -278,11 +284,19 @@ impl Owner {
     }
 
     fn step_as(&mut self, input: Input, is_followed: bool) -> Option<Ended> {
-        let mut env = Env { is_followed, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
+        let mut env = Env {
+            is_followed,
+            waited: self.waited(),
+            ..Env::new(self.clock.now(), &mut self.disk, &mut self.out)
+        };
         env.usage = self.gauges.read(env.now.mono, self.outlet.refused());
         self.counters.stall.watch(env.now.mono);
         self.node.step(input, &mut env);
         self.drain()
+    }
+
+    fn waited(&self) -> time::Duration {
+        time::Duration(self.outlet.waited().as_nanos() as u64)
     }
 
     /// Publishes the parts of the node's state that client connections need.

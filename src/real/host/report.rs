@@ -102,7 +102,7 @@ impl Report {
 }
 
 /// Returns the number of slots for which node `me` can serve requests.
-fn slots_served(look: Look, me: NodeId) -> u32 {
+pub fn slots_served(look: Look, me: NodeId) -> u32 {
     let Some(placement) = look.placement().filter(|_| !look.duplicates().is_asking()) else { return 0 };
     let write = look.config().consistency;
     // A read has the same requirements as a write whose w and pw equal the read's r and pr.
@@ -123,10 +123,10 @@ fn slots_served(look: Look, me: NodeId) -> u32 {
 /// Returns whether the live nodes can serve a request.
 fn is_served(look: Look, route: &Route, consistency: &Consistency) -> bool {
     let replicas = route.replicas();
-    let usable = replicas.mask(|node| look.is_usable(node));
-    let absent = replicas.nodes().iter().copied().filter(|&node| consistency.sloppy && !look.is_usable(node));
+    let usable = replicas.mask(|node| look.reaches(node));
+    let absent = replicas.nodes().iter().copied().filter(|&node| consistency.sloppy && !look.reaches(node));
     let absent: PerReplica<_> = absent.collect();
-    let seats = stand_ins(route.placement, route.slot, |node| look.is_usable(node), &absent);
+    let seats = stand_ins(route.placement, route.slot, |node| look.reaches(node), &absent);
     let filled = usable | replicas.mask(|node| seats.iter().any(|&(_, replica)| replica == node));
     let have = |knob| if knob == Knob::W { filled } else { usable };
     all_write_demands(route, consistency).is_ok_and(|demands| shortfall(&demands, have).is_none())

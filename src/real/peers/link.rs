@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::string::ToString;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::vec::Vec;
@@ -87,6 +88,8 @@ struct Queue {
     filled: Notify,
     /// The signal that cuts short the backoff after a failed connection attempt.
     retry: Notify,
+    /// Whether the address belongs to a known node, as opposed to being only a seed.
+    has_node: AtomicBool,
 }
 
 impl Queue {
@@ -182,11 +185,14 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let name = Name { text: address.to_string(), resolver: self.resolver };
+            let name = Name { text: address.to_string(), resolver: self.resolver, left: None };
             let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing);
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
+        if let Target::Node(_) = to {
+            queue.has_node.store(true, Ordering::Relaxed);
+        }
         let mut frames = queue.frames();
         let before = frames.len();
         if before >= self.queue_max {
@@ -216,8 +222,8 @@ impl Link {
 }
 
 /// Waits until frames are queued, then connects to `name` and sends them.
-async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
-    let address = &name.text;
+async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
+    let (address, is_seed) = (name.text.clone(), || !queue.has_node.load(Ordering::Relaxed));
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
@@ -245,9 +251,11 @@ async fn drive(name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
                         info!("lost the connection to {address}: {error}; check the network and that node's log");
                         check = names::CHECKS.0;
                     }
-                    () = name.leaves(connected, &mut check) => {
-                        info!("{address} no longer resolves to {connected}; reconnecting");
-                        last = None;
+                    () = name.leaves(connected, &mut check, is_seed) => {
+                        if !is_seed() {
+                            info!("{address} no longer resolves to {connected}; reconnecting");
+                        }
+                        (last, name.left) = (None, Some(connected).filter(|_| is_seed()));
                     }
                 }
             }
@@ -389,13 +397,33 @@ mod tests {
             std::thread::sleep(CONNECT + Duration::from_millis(100));
             Ok(RECORD.lock().expect("no test panics with the lock").clone())
         };
-        let (to, mut open) = (Target::Address(Address("peer:7000".into())), Vec::new());
+        links.learn(NodeId(3), &Address("peer:7000".into()));
+        let (to, mut open) = (Target::Node(NodeId(3)), Vec::new());
         for _ in 0..2 {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
             let addresses =
                 [SocketAddr::from(([127, 0, 0, 1], 1)), listener.local_addr().expect("it is bound")];
             *RECORD.lock().expect("no test panics with the lock") = addresses.into();
             let mut stream = accepted(&listener, &mut links, &to).await;
+            answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
+            open.push(stream);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_link_to_a_seed_visits_each_of_its_addresses() {
+        static RECORD: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        links.resolver = |_| Ok(RECORD.lock().expect("no test panics with the lock").clone());
+        let bind = async || TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let (listeners, mut open) = ([bind().await, bind().await], Vec::new());
+        RECORD
+            .lock()
+            .expect("no test panics with the lock")
+            .extend(listeners.iter().flat_map(TcpListener::local_addr));
+        for listener in &listeners {
+            let mut stream =
+                accepted(listener, &mut links, &Target::Address(Address("all:7000".into()))).await;
             answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
             open.push(stream);
         }

@@ -3,6 +3,9 @@
 //! A frame does not name its recipient. If a stale DNS record points to an IP address that another member has taken
 //! over, the link connects to the wrong member, and the connection never fails. A link therefore keeps checking that
 //! the name still leads to the other end of its connection.
+//!
+//! A seed's name may stand for all nodes, and the resolver lists a machine's own address first. A link to such a name
+//! therefore moves on to the next address at each check.
 
 use std::future;
 use std::io;
@@ -33,6 +36,8 @@ pub fn system(name: &str) -> io::Result<Vec<SocketAddr>> {
 pub struct Name {
     pub text: String,
     pub resolver: Resolver,
+    /// The address that the link left last. The next connection starts with the address after it.
+    pub left: Option<SocketAddr>,
 }
 
 impl Name {
@@ -40,7 +45,7 @@ impl Name {
         if let Ok(literal) = self.text.parse() {
             return Ok([literal].into());
         }
-        let Name { text, resolver } = self.clone();
+        let Name { text, resolver, .. } = self.clone();
         let lookup = tokio::time::timeout(LOOKUP, tokio::task::spawn_blocking(move || resolver(&text)));
         lookup.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the name lookup timed out"))??
     }
@@ -55,9 +60,12 @@ impl Name {
         {
             return Ok(stream);
         }
-        let addresses = if let Ok(found) = prompt { found } else { lookup.await };
+        let mut addresses = if let Ok(found) = prompt { found } else { lookup.await }?;
+        if let Some(left) = self.left {
+            addresses.sort_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));
+        }
         let mut failure = io::Error::other("the name has no address");
-        for address in addresses? {
+        for address in addresses {
             match socket::connect(&address.to_string(), patience).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failure = error,
@@ -66,16 +74,20 @@ impl Name {
         Err(failure)
     }
 
-    /// Completes once the name no longer resolves to `connected`. A failed lookup proves nothing. `pause` is the time
-    /// until the next check. It outlasts the connection, because some names resolve differently every time.
-    pub async fn leaves(&self, connected: SocketAddr, pause: &mut Duration) {
+    /// Completes once the name no longer resolves to `connected`, or stands for other machines too and `may_roam`.
+    /// A failed lookup proves nothing. `pause` is the time until the next check. It outlasts the connection, because
+    /// some names resolve differently every time.
+    pub async fn leaves(&self, connected: SocketAddr, pause: &mut Duration, may_roam: impl Fn() -> bool) {
         if self.text.parse::<SocketAddr>().is_ok() {
             return future::pending().await;
         }
         loop {
             tokio::time::sleep(*pause).await;
             *pause = (*pause + *pause / GROWTH).min(CHECKS.1);
-            if self.resolve().await.is_ok_and(|addresses| !addresses.contains(&connected)) {
+            let Ok(addresses) = self.resolve().await else { continue };
+            let is_shared =
+                addresses.iter().any(|&it| it != connected && it.is_ipv4() == connected.is_ipv4());
+            if !addresses.contains(&connected) || is_shared && may_roam() {
                 *pause = (*pause * 2).min(CHECKS.1);
                 return;
             }

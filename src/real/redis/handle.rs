@@ -40,9 +40,13 @@ const READ_MAX: usize = 128 << 20;
 const OUTCOME: usize = 256;
 /// The total running time after which a command or a transaction starts no more scripts. It holds locks meanwhile.
 const SCRIPTS_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a page of a listing waits for its turn.
+const LISTING_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Limits the scripts that a process runs at once, because each needs a thread and megabytes of memory.
 static SCRIPTS: Semaphore = Semaphore::const_new(8);
+/// Stays below a node's limit on concurrent listings, so that further ones wait instead of failing.
+static LISTINGS: Semaphore = Semaphore::const_new(32);
 
 /// A connection's handle to the node. Each request uses the command's options, falling back to the connection's.
 #[derive(Clone, Debug)]
@@ -125,7 +129,7 @@ impl Handle {
         let (inherited, strong) = (self.options.or(&self.defaults), self.server.inbox.strong());
         let mut requests = requests.into_iter().peekable();
         while requests.peek().is_some() {
-            let some = requests.by_ref().take(TOGETHER).map(|mut request| {
+            let some = requests.by_ref().take(self.server.depth(TOGETHER)).map(|mut request| {
                 options::inherit(&mut request, &inherited, &strong);
                 request
             });
@@ -196,7 +200,10 @@ impl Handle {
 
     /// Returns a page of up to `max` keys, starting at `from`. Omits keys that the user is not allowed to access.
     pub async fn list(&self, from: Place, max: u16) -> Result<Listed, String> {
+        let turn = tokio::time::timeout(LISTING_WAIT_MAX, LISTINGS.acquire()).await;
+        let turn = turn.map_err(|_| reply::error(&Outcome::Rejected(Rejection::Overloaded)))?;
         let answer = self.inquire(|ticket| Event::List { from, max, ticket }).await;
+        drop(turn);
         match answer.and_then(Answer::outcome) {
             Some(Outcome::Listed(mut listed)) => {
                 listed.keys.retain(|(key, _)| self.user.may_use(key));

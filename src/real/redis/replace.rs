@@ -117,13 +117,18 @@ fn set_edits(old: &[Bytes], next: &[Bytes]) -> Vec<Edit> {
     added.chain(gone).collect()
 }
 
+/// Returns the values of one field in a hash that is `sorted` by field.
+fn named<'a>(sorted: &'a [(Bytes, Leaf)], name: &Bytes) -> &'a [(Bytes, Leaf)] {
+    &sorted[sorted.partition_point(|it| it.0 < *name)..sorted.partition_point(|it| it.0 <= *name)]
+}
+
 /// Returns the edits that turn the hash `old` into the hash `next`. A changed field is cleared and immediately set
 /// again, and all other removals come last, so that the hash is never empty.
 fn map_edits(old: &[(Bytes, Leaf)], next: &[(Bytes, Leaf)]) -> Vec<Edit> {
     let edit = |field: &Bytes, update| Edit { field: Some(field.clone()), update };
-    let has = |fields: &[(Bytes, Leaf)], name: &Bytes| fields.iter().any(|(field, _)| field == name);
+    let has = |fields, name: &Bytes| !named(fields, name).is_empty();
     let mut edits = Vec::new();
-    for (field, leaf) in next.iter().filter(|pair| !old.contains(pair)) {
+    for (field, leaf) in next.iter().filter(|pair| !named(old, &pair.0).contains(pair)) {
         edits.extend(has(old, field).then(|| edit(field, Update::Clear)));
         match leaf {
             Leaf::Counter(value) => edits.push(edit(field, Update::Count(*value))),

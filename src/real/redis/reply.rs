@@ -3,7 +3,10 @@
 use std::borrow::ToOwned;
 use std::format;
 use std::string::{String, ToString};
+use std::sync::Once;
 use std::vec::Vec;
+
+use tracing::warn;
 
 use crate::node::request::{Options, Outcome, Rejection};
 use crate::real::redis::held::{Held, WRONG_TYPE};
@@ -163,12 +166,20 @@ fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
 /// Returns the error message for `outcome`. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied.
 /// After `UNKNOWN`, the write may already have been applied, or may still be applied later.
 pub fn error(outcome: &Outcome) -> String {
+    if let Outcome::Rejected(why @ Rejection::ValueLength { .. }) = outcome {
+        // Some cache libraries hide the error and go on serving the key's old value.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            warn!("refused a write: {why}; raise limits.value_max if clients need larger values");
+        });
+    }
     match outcome {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
         Outcome::Rejected(Rejection::Overflow) => "ERR increment or decrement would overflow".to_owned(),
         Outcome::Rejected(rejection @ Rejection::Large { .. }) => format!(
             "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. Split a large set \
-             or hash into several keys. If a counter is full, copy its value to a new key and delete the old one"
+             or hash into several keys. If a counter is full, copy its value to a new key and delete the old one. \
+             Deleted counter fields take room until they are swept, so use a new hash for each period"
         ),
         Outcome::Rejected(rejection @ (Rejection::ValueLength { .. } | Rejection::Edits { .. })) => {
             format!("REJECTED {rejection}; limits.value_max in the node's configuration sets the limit")

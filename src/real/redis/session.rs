@@ -133,13 +133,13 @@ impl Session {
     /// caller retries with the remaining input when more data arrives, the node responds, or replies are sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
         let (mut used, mut commands) = (0, 0);
-        let (mut sent, mut depth) = (0, self.server.inbox.depth(OPEN_MAX));
+        let (mut sent, mut depth) = (0, self.server.depth(OPEN_MAX));
         let mut strong = None;
         let output_max = if self.is_known() { OUTPUT_MAX } else { STRANGER_MAX };
         while !self.closing && self.pending.len() < OPEN_MAX && output_waiting < output_max {
             if used - sent >= BATCH_BYTES {
                 self.send_batch();
-                (sent, depth) = (used, self.server.inbox.depth(OPEN_MAX));
+                (sent, depth) = (used, self.server.depth(OPEN_MAX));
             }
             if self.open >= depth || self.pending.is_heavy() || self.waits_for_all && self.open > 0 {
                 break;
@@ -308,11 +308,13 @@ impl Session {
                 let reply = self.server.roll.answer(self.number, about);
                 self.done(reply);
             }
-            (Action::Ask { requests, shape, full }, _) if requests.len() <= OPEN_MAX => {
+            (Action::Ask { requests, shape, full }, _)
+                if requests.len() == 1 || requests.len() <= self.server.depth(OPEN_MAX) =>
+            {
                 return self.ask(requests, shape, full);
             }
-            // A command with many keys sends its requests in batches. Such commands use a lot of memory, so only one
-            // runs at a time. A waiting command is not reparsed.
+            // A command with more keys than the node has room for sends its requests in batches. Such commands can use
+            // a lot of memory, so only one runs at a time. A waiting command is not reparsed.
             (Action::Ask { .. }, _) if self.open > 0 => {
                 self.waits_for_all = true;
                 return false;

@@ -11,6 +11,7 @@ use std::vec::Vec;
 use serde_json::Value;
 
 use crate::base::limits::SEATS_MAX;
+use crate::node::config::DEFAULT_ZONE;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
@@ -195,16 +196,15 @@ fn status(reply: &Value) -> String {
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
     }
-    if let Some(nodes) = spaced(&reply["changed_members"]) {
-        let _infallible = writeln!(out, "the layout is out of date for {nodes}: see `kvnode cluster plan`");
-    }
+    out += &outdated(reply, members);
     if reply["pending"] == true {
         let _infallible = writeln!(out, "pending: {PENDING}");
     }
     if reply["changing"] == true {
         out += &change(reply);
     }
-    out + &former_keepers(members) + &lost_majority(reply).unwrap_or_else(|| successors(members))
+    let successors = || (reply["layouts_full"] != true).then(|| successors(members));
+    out + &former_keepers(members) + &lost_majority(reply).or_else(successors).unwrap_or_default()
 }
 
 /// Describes why the members cannot agree on a change, and the way out. Returns `None` if they can agree.
@@ -255,6 +255,17 @@ fn successors(members: &[Value]) -> String {
         ))
     });
     advice.collect()
+}
+
+/// Names the members whose settings are not in effect yet.
+fn outdated(reply: &Value, members: &[Value]) -> String {
+    let Some(nodes) = spaced(&reply["changed_members"]) else { return String::new() };
+    let mut out = format!("the layout is out of date for {nodes}: see `kvnode cluster plan`\n");
+    let without_zone = members.iter().filter(|member| member["zone"] == DEFAULT_ZONE).count();
+    if (1..members.len()).contains(&without_zone) {
+        out += "a cluster's first zones take effect once every member has one, or after `kvnode cluster commit`\n";
+    }
+    out
 }
 
 /// Describes the former members that still hold writes for other nodes.

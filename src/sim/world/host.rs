@@ -127,7 +127,9 @@ pub struct Host {
     pub boot: u32,
     pub busy_until: Instant,
     /// The inputs waiting for the processor.
-    pub inbox: VecDeque<Input>,
+    pub inbox: VecDeque<(Instant, Input)>,
+    /// How long the input of the next step has waited in `inbox`.
+    pub waited: Duration,
     /// The number of steps in the current batch. In each of these steps, the host told the node that more input would
     /// follow.
     batched: u8,
@@ -226,6 +228,7 @@ impl Host {
             boot: 0,
             busy_until: Instant::ZERO,
             inbox: VecDeque::new(),
+            waited: Duration::ZERO,
             batched: 0,
             wake_at: None,
             turn: None,
@@ -342,6 +345,7 @@ impl Host {
         (env.usage.worked, env.usage.fill, env.usage.free) = (self.worked, fill, free);
         self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
         env.is_followed = self.batched > 0;
+        env.waited = core::mem::take(&mut self.waited);
         self.sender = Some(node.step(input, &mut env));
         self.disk.hangs = false;
         self.charge(now);
@@ -404,6 +408,7 @@ impl Host {
     pub fn stop(&mut self) {
         (self.node, self.sender) = (None, None);
         self.inbox.clear();
+        self.waited = Duration::ZERO;
         self.syncs.clear();
         self.jobs.clear();
         self.impairments.forget();

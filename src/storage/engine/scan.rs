@@ -28,6 +28,8 @@ pub enum OnDamage {
 
 /// A function that receives a key and its value, and returns whether the scan should continue.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
+/// Like [`Visitor`], but also receives deleted entries, which have no value.
+type EntryVisitor<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>) -> bool;
 
 impl Engine {
     /// Returns up to `limit` live entries with `from <= key < to`, sorted by key. To resume a scan, append a zero byte
@@ -60,13 +62,13 @@ impl Engine {
     ) -> Result<(), ReadError> {
         if on_damage == OnDamage::Fail {
             return self
-                .walk(from, to, (&[], on_damage), disk, each)
-                .inspect_err(|error| self.note_damage([*error], disk));
+                .visit_entries(from, to, disk, &mut |key, value| value.is_none_or(|value| each(key, value)));
         }
         let mut next = from.to_vec();
         loop {
             let (from, suspects) = (next.clone(), self.suspects(disk));
             let walked = self.walk(&from, to, (&suspects, on_damage), disk, &mut |key, value| {
+                let Some(value) = value else { return true };
                 // Appending a zero byte to a key yields its immediate successor.
                 next.clear();
                 next.extend_from_slice(key);
@@ -83,6 +85,19 @@ impl Engine {
         }
     }
 
+    /// Like [`Engine::visit`] with [`OnDamage::Fail`], but also shows the deletions that await compaction. There can be
+    /// millions in a row, so a caller has to count them in order to limit its work.
+    pub fn visit_entries(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        disk: &mut dyn Disk,
+        each: EntryVisitor,
+    ) -> Result<(), ReadError> {
+        self.walk(from, to, (&[], OnDamage::Fail), disk, each)
+            .inspect_err(|error| self.note_damage([*error], disk))
+    }
+
     /// Scans the store, skipping the damaged blocks of the tables in `around`.
     fn walk(
         &mut self,
@@ -90,7 +105,7 @@ impl Engine {
         to: &[u8],
         (around, on_damage): (&[Suspect], OnDamage),
         disk: &mut dyn Disk,
-        each: Visitor,
+        each: EntryVisitor,
     ) -> Result<(), ReadError> {
         let memtables =
             core::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.memtable));
@@ -118,7 +133,7 @@ impl Engine {
         {
             let is_hidden =
                 hiding.iter().any(|(damaged, suspect)| *damaged <= source && suspect.contains(key));
-            if compare(key, to).is_ge() || value.is_some_and(|value| !is_hidden && !each(key, value)) {
+            if compare(key, to).is_ge() || !is_hidden && !each(key, value) {
                 break;
             }
         }

@@ -74,10 +74,12 @@ fn show(reply: fn(Topology) -> Value) -> Action {
 /// Returns an action that lists up to `max` keys in a slot and formats them with `reply`.
 fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
     Action::Task(Task::new(None, [Touch::all(false)].into(), async move |node: Handle| {
-        let mut found = Vec::new();
+        // A page runs on into the next slots, and most slots hold few keys.
+        let (mut found, mut size) = (Vec::new(), 16);
         let mut from = Some((slot, Bytes::default()));
         while let Some(place) = from.filter(|place| place.0 == slot && found.len() < max) {
-            let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
+            let Listed { keys, next, .. } = node.list(place, size).await?;
+            size = PAGE_MAX.min(4 * size);
             found.extend(keys.into_iter().map(|(key, _)| key).filter(|key| slot_of(key) == slot));
             from = next;
         }

@@ -26,7 +26,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("DECRBY", 3, "write denyoom fast", ONE, decrby).but(ANSWER),
 ];
 
-fn count(key: &[u8], by: i64) -> Action {
+pub fn count(key: &[u8], by: i64) -> Action {
     const TEXTS: &[Holds] = &[Holds::Plain, Holds::Leaf(Kind::Register)];
     let shape = Shape::Count(TEXTS, "ERR value is not an integer or out of range");
     change(shape, key, vec![edit(None, Update::Count(by))])

@@ -8,10 +8,12 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
 use crate::real::redis::change::change;
+use crate::real::redis::commands::numbers::count;
 use crate::real::redis::commands::{owned, wrong_number};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
+use crate::real::redis::perform::perform;
 use crate::real::redis::resp::Value;
 use crate::real::redis::script::lua;
 use crate::real::redis::spec::{NONE, Spec};
@@ -25,6 +27,9 @@ const ONE_KEY: &str = "A script can run only string commands on one key, which m
 
 pub const TABLE: &[Spec] = &[
     Spec::strong("EVAL", -3, "write noscript movablekeys", NONE, |args, strong| {
+        if let Some(action) = increment(args, strong) {
+            return Ok(action);
+        }
         let code = Bytes::new(args[0]);
         run(&args[1..], strong, move |node| node.server.scripts.add(&code).map(|_| code))
     })
@@ -37,6 +42,27 @@ pub const TABLE: &[Spec] = &[
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
         .differs("`DEBUG` is not supported. Scripts always terminate, so `KILL` has nothing to stop."),
 ];
+
+/// The scripts with which `django-redis` increments a counter. If they are refused, it silently falls back to `GET` and
+/// `SET`, which lose concurrent increments.
+const INCREMENT: &str = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
+const INCREMENT_EXISTING: &str = "local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then \
+                                  return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end";
+
+/// Returns the equivalent commands if `EVAL` applies [`INCREMENT`] or [`INCREMENT_EXISTING`] to an ordinary key.
+fn increment(args: &[&[u8]], strong: &StrongPrefixes) -> Option<Action> {
+    let [code, b"1", key, by] = args else { return None };
+    let code = str::from_utf8(code).ok().filter(|_| !strong.cover(key))?;
+    let mut known = [INCREMENT, INCREMENT_EXISTING].into_iter();
+    let script = known.find(|script| script.split_whitespace().eq(code.split_whitespace()))?;
+    let (key, add) = (Bytes::new(key), integer(by).map(|by| count(key, by)));
+    Some(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
+        if script == INCREMENT_EXISTING && !node.read(&key).await?.exists() {
+            return Ok(Value::Null);
+        }
+        Ok(perform(add?, &node).await)
+    })))
+}
 
 /// Parses the key count, keys and arguments, then runs the script that `find` returns.
 fn run(

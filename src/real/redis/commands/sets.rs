@@ -6,6 +6,7 @@ use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::limits::EDITS_MAX;
 use crate::causal::types::edit::Update;
 use crate::node::request::{Command, Outcome};
 use crate::real::redis::action::{Action, request};
@@ -26,6 +27,8 @@ use crate::real::redis::{chance, reply};
 /// The maximum number of attempts per `SPOP`. The command retries if another client has already removed a chosen
 /// member.
 const ATTEMPTS: usize = 4;
+/// The number of writes into which `SPOP` divides the removal of many members.
+const REMOVALS: usize = 10;
 
 const MERGED: &str = "An addition wins over a concurrent removal. The returned count comes from a single replica: \
                       if two clients make the same change at the same moment, both replies can count it.";
@@ -50,8 +53,9 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("SRANDMEMBER", -2, "readonly", ONE, srandmember),
     Spec::new("SPOP", -2, "write fast", ONE, spop).but(
-        "Concurrent clients on different nodes can get the same member. If other clients take the chosen members \
-         first four times in a row, the command fails with `OVERLOADED`.",
+        "Concurrent clients on different nodes can get the same member, more often with a count above 10. If the \
+         outcome of a later step is unknown, the reply includes members that may still be in the set. If other \
+         clients take the chosen members first four times in a row, the command fails with `OVERLOADED`.",
     ),
     Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
         "The member is briefly in both sets. If two nodes move it in opposite directions at once, it can be lost.",
@@ -116,10 +120,10 @@ fn spop(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
-/// Removes up to `count` random members and returns them. Members that another client has already removed are not
-/// returned.
+/// Removes up to `count` random members and returns them. A write that removes nothing contributes nothing to the
+/// result, because another client has taken its members.
 async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, String> {
-    let mut taken = Vec::new();
+    let (mut taken, mut together) = (Vec::new(), EDITS_MAX);
     for _ in 0..ATTEMPTS {
         let missing = count - taken.len() as i64;
         let chosen = match node.read(key).await.and_then(Held::set) {
@@ -130,23 +134,25 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
         if chosen.is_empty() {
             return Ok(taken);
         }
-        let take = |member: &Bytes| {
-            let edits = vec![edit(None, Update::TakeOut(member.clone()))];
-            request(key, Command::Edit { edits })
-        };
-        let (outcomes, mut failure) = (node.ask(chosen.iter().map(take).collect()).await?, None);
-        for (member, outcome) in chosen.into_iter().zip(outcomes) {
-            match outcome {
-                Outcome::Written { result: 0, .. } => {}
-                Outcome::Written { .. } => taken.push(member),
-                other => failure = Some(reply::error(&other)),
+        // Each removal rewrites the set, but only the removal of a single member shows whether another client took it.
+        for members in chosen.chunks(chosen.len().div_ceil(REMOVALS).min(together)) {
+            let edits = members.iter().map(|member| edit(None, Update::TakeOut(member.clone()))).collect();
+            match node.ask(vec![request(key, Command::Edit { edits })]).await?.remove(0) {
+                Outcome::Written { result, .. } => {
+                    taken.extend_from_slice(if result > 0 { members } else { &[] });
+                    if members.len() > 1 && result < members.len() as i64 {
+                        together = 1;
+                        break;
+                    }
+                }
+                failure if taken.is_empty() => return Err(reply::error(&failure)),
+                // A reply that is not an error must have every member that may no longer be in the set.
+                Outcome::Unknown { .. } => return Ok([&taken, members].concat()),
+                _ => return Ok(taken),
             }
         }
-        // Despite a failure, the client must get the popped members, because they are no longer in the set.
-        match failure {
-            Some(error) if taken.is_empty() => return Err(error),
-            None if (taken.len() as i64) < count => {}
-            _ => break,
+        if taken.len() as i64 >= count {
+            break;
         }
     }
     // An empty reply would claim that the set is empty.

@@ -209,7 +209,7 @@ fn a_full_inbox_causes_immediate_overloaded_errors() {
     while bench.outlet.refused() == (0, 0) {
         bench.session.server.inbox.offer_client(fill());
     }
-    bench.session.feed(b"DEL a b\r\n", 0);
+    bench.session.feed(b"DEL a\r\n", 0);
     while let Ok(answers) = bench.answers.try_recv() {
         bench.session.answer(answers);
     }
@@ -217,8 +217,8 @@ fn a_full_inbox_causes_immediate_overloaded_errors() {
         bench.output(),
         "-OVERLOADED too much work is queued; try again later, or try another node\r\n"
     );
-    assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys should have been released");
-    assert_eq!(bench.session.open, 2, "only the second command should be open");
+    assert_eq!(bench.session.feed(b"DEL a\r\n", 0), 7, "the keys should have been released");
+    assert_eq!(bench.session.open, 1, "only the second command should be open");
 }
 
 /// Together, two hundred pipelines of a hundred commands each exceed the inbox's capacity. Even so, no command is

@@ -70,7 +70,9 @@ fn has_caught_up(it: &Transcript, written: &Siblings, node: &Subject) -> Option<
     let deed = if consistency.sloppy {
         let needs_latest = edit.removes() || matches!(edit.update, Update::Expire(_));
         let other = node.other_replicas(key).find(|&other| node.node.is_usable(other));
-        let other = other.filter(|_| needs_latest && it.queries().next().is_none())?;
+        // A write that began without any usable replica first appears in a resend, under a later view.
+        let is_new = it.began == node.now().mono && !node.has_reported(Fact::ForwardRepeated);
+        let other = other.filter(|_| needs_latest && is_new && it.queries().next().is_none())?;
         format!("removed data or changed the lifetime of {key:?} without asking {other} for its copy")
     } else {
         let copies = it.queries().flat_map(RoundTrip::copies);

@@ -42,6 +42,7 @@ impl Understudy {
         let own = host
             .inbox
             .drain(..)
+            .map(|(_, input)| input)
             .filter(|input| matches!(input, Input::Synced { .. } | Input::JobDone { .. }));
         pending.extend(own.map(Then::Input));
         (host.impairments, host.doomed) = Default::default();

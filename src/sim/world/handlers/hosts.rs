@@ -74,7 +74,7 @@ impl World {
         if foreign && host.impairments.overflows(host.inbox.len()) {
             return self.turn_away(&input);
         }
-        host.inbox.push_back(input);
+        host.inbox.push_back((self.now, input));
         if host.turn.is_none() && !host.impairments.is_paused() {
             let (at, boot) = (host.busy_until, host.boot);
             host.turn = Some(at);
@@ -100,7 +100,8 @@ impl World {
         if host.impairments.is_paused() {
             return;
         }
-        let Some(input) = host.inbox.pop_front() else { return };
+        let Some((arrived, input)) = host.inbox.pop_front() else { return };
+        host.waited = self.now.since(arrived);
         let more = !host.inbox.is_empty();
         host.turn = more.then_some(self.now);
         self.feed(node, input);
