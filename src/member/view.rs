@@ -251,7 +251,7 @@ impl ClusterView {
             && !self.is_isolated()
     }
 
-    /// Returns whether this node hears from nobody. It then suspects even the members that it does not watch.
+    /// Returns whether no frame has arrived for the suspicion timeout. This node then suspects all members at once.
     /// Otherwise, it would discover their silence only a few at a time, which takes minutes in a large cluster.
     fn is_isolated(&self) -> bool {
         self.members.len() > WATCHED
