@@ -85,6 +85,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Deleted keys have not been swept for a day. `kvnode cluster status` names the nodes responsible."
+      - alert: KvnodeHintsFull
+        expr: rate(kvnode_facts_total{fact="hints_full"}[5m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is dropping hints for lack of room. Bring back or remove dead members."
       - alert: KvnodeOutcomesUnknown
         expr: >
           rate(kvnode_requests_total{result="unknown"}[5m])

@@ -27,6 +27,9 @@ use crate::causal::types::part::{PartContent, TypedPart};
 
 /// How far in the future the stamp of a request in a client's context may lie.
 const STAMP_LEAD_MAX: Duration = Duration::from_secs(86_400);
+/// How far such a stamp may exceed that of the key's newest request. After a stamp from a fast clock, each request adds
+/// a nanosecond.
+const STAMP_STEP_MAX: Duration = Duration::from_millis(1);
 
 /// A value or tombstone created by one write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -316,13 +319,24 @@ impl<V: Value> SiblingsOf<V> {
         };
         let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot) || is_continued(dot);
         let mut unknown = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
-        if !unknown.any(|dot| !write.clock.covers(dot))
+        if !unknown.any(|dot| !write.clock.covers(dot)) && !self.has_attempt_missed_by(write)
             || own.clone().next().is_some() && own.clone().all(|dot| self.clock.covers(dot) && !stands(dot))
         {
             return None;
         }
         let (clock, parts) = (self.clock.clone(), self.parts.clone());
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
+    }
+
+    /// Returns whether `write` has missed an attempt at one of its recent requests. That attempt may have been dropped
+    /// here, but the context of a plain write still has to cover it.
+    fn has_attempt_missed_by(&self, write: &Siblings) -> bool {
+        let mut missed = self.done.entries().iter().filter(|entry| !write.clock.covers(entry.dot));
+        // The siblings of a retry may include later writes, which a second round would replace.
+        write.versions.len() == 1
+            && write.parts.iter().all(TypedPart::is_record)
+            && !write.clock.descends(&self.clock)
+            && missed.any(|entry| write.done.find(entry.id).is_some())
     }
 
     /// Like [`SiblingsOf::beside`], but for the plain write `dot`, which has already been merged here. Returns `None`
@@ -497,7 +511,9 @@ impl Siblings {
     /// Other attempts at these requests are dropped too.
     pub fn note_overwritten(&mut self, requests: &Done, now: WallTime) {
         // A forged stamp in the far future would get all later requests evicted at once.
-        let latest = WallTime(now.0.saturating_add(STAMP_LEAD_MAX.0));
+        let known =
+            self.done.entries().last().map_or(0, |last| last.stamp.0.saturating_add(STAMP_STEP_MAX.0));
+        let latest = WallTime(now.0.saturating_add(STAMP_LEAD_MAX.0).max(known));
         requests
             .entries()
             .iter()

@@ -61,8 +61,8 @@ enum Command {
     Top(Top),
     /// Measure the throughput and latency of a running cluster, or of any Redis-compatible server.
     ///
-    /// This command preloads all keys (`bench:000000000000` and so on) before measuring and does not delete them
-    /// afterwards. If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for
+    /// If the mix includes reads, this command first writes all keys (`bench:000000000000` and so on). It never deletes
+    /// them. If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for
     /// users other than `default`).
     Bench(Bench),
     /// Back up a running node and verify the backup.

@@ -202,13 +202,17 @@ impl ExpiredKeys {
             (true, false) if level == Level::All => self.window(ctx),
             _ => self.window(ctx).saturating_sub(1),
         };
+        if matches!(&outcome, Some(Outcome::Found { values, .. }) if values.is_empty())
+            && !self.is_clock_ahead(ctx)
+        {
+            self.advanced = ctx.now.mono;
+        }
         match outcome {
             _ if self.is_clock_ahead(ctx) => None,
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
                 ctx.out.facts.extend((level != Level::All).then_some(Fact::ExpiredUnconfirmed));
-                self.advanced = ctx.now.mono;
                 Some(self.begin(key, Command::Delete { context: Some(context) }, (Level::Quorum, false), ctx))
             }
             None | Some(Outcome::Rejected(_)) if level == Level::All && is_urgent => {

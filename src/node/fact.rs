@@ -290,6 +290,8 @@ facts! {
     HintLost = "hint_lost",
     /// A node ended a hand-off scan early after skipping too many hints for the same target.
     HintsSkipped = "hints_skipped",
+    /// During a long outage of one replica, a write that needed no stand-in left a hint that may be dropped.
+    HintOptional = "hint_optional",
     /// A hint changed while it was being handed off, so it had to be resent.
     HintChanged = "hint_changed",
     /// A replica did not reply to a hand-off, so the hint had to be resent.

@@ -464,7 +464,9 @@ impl Hints {
 
     /// Removes the index entry for a hint that is no longer on disk.
     fn remove(&mut self, target: NodeId, key: &Bytes, replica: &mut Replica) {
+        let before = self.index.bytes();
         self.index.remove(target, key);
+        replica.store.engine.note_obsolete(before - self.index.bytes());
         replica.numbering.hint_gone(key);
         replica.refused_hint = None;
     }

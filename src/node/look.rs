@@ -1,8 +1,12 @@
 //! [`Look`]: read-only access to a node's state, for reports, checkers and operators.
 
+use alloc::vec::Vec;
+
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::time::{Duration, Instant};
+use crate::causal::ballot::RegisterBallot;
 use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
 use crate::node::cluster::Cluster;
@@ -48,6 +52,11 @@ impl<'a> Look<'a> {
     /// Returns the replicas of a key in layout order, or an empty list while the cluster is forming.
     pub fn replicas(self, key: &[u8]) -> &'a [NodeId] {
         self.replicas_of(slot_of(key))
+    }
+
+    /// Returns the proposals for strong keys that this node is repeating on behalf of reads.
+    pub fn repeats(self) -> Vec<(Bytes, RegisterBallot)> {
+        self.at.coordinator.registers.repeats()
     }
 
     /// Returns the purpose of `op`, if it is an open operation on an ordinary key or a forwarded request.

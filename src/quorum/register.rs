@@ -159,6 +159,14 @@ impl Poll {
         }
     }
 
+    /// Counts the votes for `state` that `look` has found. If the voters were asked again, they might have accepted a
+    /// later state by then, and refuse.
+    pub fn inherit_votes(&mut self, look: &Poll, state: &Siblings) {
+        if self.replicas == look.replicas {
+            self.accepted |= look.holders(|held, is_vote| is_vote && held.ballot() == state.ballot());
+        }
+    }
+
     /// Treats values that another replica knows to be deleted as missing. A restored or repaired disk can bring such a
     /// value back, and its ballot would beat the missing state, which has none.
     fn discard_swept(&mut self) {

@@ -139,7 +139,7 @@ impl WriteTally {
         self.nodes(asked.seat).next()
     }
 
-    /// Records that a replica needs no further hint: it is believed to be down, and the coordinator itself keeps a hint
+    /// Records that a replica needs no further hint: it is believed to be down, and an optional hint has been left
     /// for it. If the replica acknowledges the write after all, the acknowledgement counts.
     pub fn excuse(&mut self, node: NodeId) {
         self.excused |= self.replicas.bit(node);
@@ -212,6 +212,12 @@ impl WriteTally {
         let (held, durable) = (self.held | pending, self.durable | pending);
         let states = [HintState::Stored, HintState::Asked];
         self.short(held, durable, &states).is_some() || !self.is_known(held, durable, &states)
+    }
+
+    /// Returns whether the other replicas can meet the demands without a stand-in for `node`.
+    pub fn can_spare(&self, node: NodeId) -> bool {
+        let rest = self.replicas.all() & !self.replicas.bit(node);
+        self.short(rest, rest, &[]).is_none()
     }
 
     /// Returns whether the demands will be met if every stand-in stores the hint that it was sent.

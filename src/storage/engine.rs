@@ -417,7 +417,8 @@ impl Engine {
         let position = self.wal.append((key, value), self.config.frame_bytes);
         Arc::make_mut(&mut self.active).insert(key, value);
         if value.is_none() {
-            self.note_delete();
+            // Both the old entry and its tombstone contain the key.
+            self.note_obsolete(2 * key.len());
         }
         Ok(position)
     }

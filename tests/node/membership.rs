@@ -104,6 +104,22 @@ fn one_lying_peer_cannot_get_a_member_declared_down() {
     assert!(!passed_on, "a node relayed a single observer's accusations");
 }
 
+/// After a node has lost its disk, an accusation may be all that the cluster still knows of its previous run.
+#[test]
+fn a_node_outranks_a_later_run_of_itself_that_only_an_accusation_names() {
+    let mut table = Table::new(3);
+    table.advance(Duration::from_secs(1));
+    let gossip = table.delivered.iter().rev().find_map(|(from, _, message)| match message {
+        Message::Gossip(gossip) | Message::Attested(gossip, _) if *from == 2 => Some(gossip.clone()),
+        _ => None,
+    });
+    let (mut gossip, generation) = (gossip.expect("node 2 gossips"), Generation::nth(7));
+    gossip.accusations = vec![Accusation { accused: NodeId(1), generation, heartbeat: 1 }];
+    table.step(1, Input::Peer { from: table.nodes[&2].sender(), message: Message::Gossip(gossip) });
+    table.advance(Duration::from_secs(1));
+    assert!(table.nodes[&1].sender().generation.outdates(generation));
+}
+
 /// A partition lasts long enough for each side to declare the other down. Both sides accept writes. No node is notified
 /// when the partition heals.
 #[test]

@@ -115,15 +115,24 @@ fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
 }
 
 #[test]
+fn repeating_since_visits_earlier_occurrences() {
+    let told = debug(LIGHT, "42", "goto 6s; since fact member_down; since fact member_down");
+    let moments: Vec<u64> =
+        told.lines().filter_map(|line| line.strip_prefix('#')?.split(' ').next()?.parse().ok()).collect();
+    assert!(matches!(moments[..], [_, last, earlier] if earlier < last), "{told}");
+}
+
+#[test]
 fn the_debugger_explains_why_a_command_fails() {
     for (commands, complaint) in [
         ("dance", "unknown command: dance"),
+        ("goto", "expected: goto #120, or goto 1.5s"),
         ("until n9 has k1", "n9 is not a node: expected a name from n1 to n5"),
         ("until fact magic", "unknown fact magic: expected one of cluster_founded"),
         ("fault crash = { node = \"n7\" }", "n7"),
         ("fault crash", "expected a fault such as"),
         ("goto yesterday", "expected #120, 1.5s or end"),
-        ("since n1 down n2", "this has not happened yet"),
+        ("since n1 down n2", "this has not happened before"),
         ("diff", "expected one or two moments"),
         ("why op 0", "numbered from 1"),
         ("undo", "there is no change to undo"),

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal};
 use std::string::{String, ToString};
+use std::sync::atomic::Ordering;
 use std::vec::Vec;
 use std::{eprintln, format};
 
@@ -13,6 +14,8 @@ use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
 use rustyline::{Context, Editor, Helper};
 use serde_json::json;
+use signal_hook::consts::SIGINT;
+use signal_hook::flag;
 
 use super::typed::Debug;
 use super::{load, terminal};
@@ -49,8 +52,7 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
             .collect::<Result<_, _>>()
             .map_err(|error| format!("kvsim: {error}"))?;
     }
-    let commands = lines.iter().flat_map(|line| line.split(';')).map(str::trim);
-    for command in commands.filter(|command| !command.is_empty()) {
+    for command in lines.iter().flat_map(|line| commands(line)) {
         let answer = debugger.obey(command);
         if typed.json {
             let world = debugger.session.world();
@@ -72,11 +74,19 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
     Ok(0)
 }
 
+fn commands(line: &str) -> impl Iterator<Item = &str> {
+    line.split(';').map(str::trim).filter(|command| !command.is_empty())
+}
+
 /// Reads commands from a terminal until the user quits.
 fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     let mut editor: Editor<Words, DefaultHistory> = Editor::new()?;
     editor.set_helper(Some(Words));
-    say!("`help` lists all commands. Ctrl-D quits.");
+    let interrupt = debugger.session.interrupt.clone();
+    // A second Ctrl-C ends the program if the command has not reacted to the first.
+    flag::register_conditional_default(SIGINT, interrupt.clone())?;
+    flag::register(SIGINT, interrupt.clone())?;
+    say!("`help` lists all commands. Ctrl-C interrupts a command, and Ctrl-D quits.");
     terminal::show(&debugger.place().text);
     loop {
         let line = match editor.readline(&format!("#{}> ", debugger.session.events())) {
@@ -89,9 +99,10 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
             return Ok(());
         }
         editor.add_history_entry(&line)?;
-        match debugger.obey(&line) {
-            Ok(reply) => terminal::show(&reply.text),
-            Err(error) => say!("{error}"),
+        interrupt.store(false, Ordering::Relaxed);
+        let obey = |command| debugger.obey(command).map(|reply| terminal::show(&reply.text));
+        if let Err(error) = commands(&line).try_for_each(obey) {
+            say!("{error}");
         }
     }
 }

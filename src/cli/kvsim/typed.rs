@@ -158,7 +158,8 @@ pub struct Effort {
     /// The number of threads [default: one per core]. Does not affect the result.
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Where to save the smallest run [default: a new file in sim-results/regressions].
+    /// Where to save the smallest run [default: a new file in sim-results/regressions, or in sim-results/runs for
+    /// `explain`].
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
 }

@@ -89,7 +89,7 @@ pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> 
 }
 
 /// Returns the unusable replica of `slot` if all the others respond and form a majority.
-fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
+pub fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
     let replicas = placement.replicas(slot);
     let mut absent = replicas.iter().copied().filter(|&node| !ctx.responds(node));
     let dead = absent.next().filter(|&node| !ctx.usable(node))?;

@@ -28,6 +28,9 @@ use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 
+/// The typical size of a stored key's clock and version headers.
+const METADATA_BYTES: usize = 64;
+
 /// The number of bytes of saved trees that take about as long to load as one entry takes to count.
 const LOADED_AS_ONE: u64 = 32;
 
@@ -137,11 +140,12 @@ impl From<WriteError> for StoreError {
 pub struct Previous {
     fingerprint: Option<u128>,
     ends: Option<WallTime>,
+    bytes: usize,
 }
 
 impl Previous {
     pub fn of<V: Value>(siblings: &SiblingsOf<V>) -> Previous {
-        Previous { fingerprint: fingerprint(siblings), ends: siblings.ends() }
+        Previous { fingerprint: fingerprint(siblings), ends: siblings.ends(), bytes: siblings.value_bytes() }
     }
 }
 
@@ -393,8 +397,8 @@ impl Store {
             true => Ok(store.engine.put(key, None, disk)?),
             false => store.write(key, after, disk).map(|(_, position)| position),
         })?;
-        if before.fingerprint.is_some() && after.is_deleted() && !after.is_empty() {
-            self.engine.note_delete();
+        if before.fingerprint.is_some() && after.is_deleted() {
+            self.engine.note_obsolete(before.bytes);
         }
         self.update_tree(slot, key, before.fingerprint, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
@@ -425,9 +429,10 @@ impl Store {
 
     /// Deletes a key and its clock, as if the key had never been written.
     pub fn remove(&mut self, key: &Bytes, disk: &mut dyn Disk) -> Result<(), StoreError> {
-        let before = fingerprint(&self.load(key, disk)?);
+        let before = Previous::of(&self.load(key, disk)?);
         self.with_key(data_key(key), |store, engine_key| store.engine.put(engine_key, None, disk))?;
-        self.update_tree(slot_of(key), key, before, None);
+        self.engine.note_obsolete(before.bytes + METADATA_BYTES);
+        self.update_tree(slot_of(key), key, before.fingerprint, None);
         Ok(())
     }
 
@@ -589,6 +594,27 @@ mod tests {
     use crate::causal::dot::Actor;
     use crate::causal::siblings::Siblings;
     use crate::node::testing::Bench;
+
+    #[test]
+    fn a_reclamation_depends_on_the_size_of_the_deleted_values_and_not_on_their_number() {
+        for deletes_large in [false, true] {
+            let mut bench = Bench::new(1);
+            let large =
+                Bytes::new(&alloc::vec![7; bench.shared.config.storage.memtable_bytes as usize / 128]);
+            for number in 0..500u16 {
+                let (key, is_large) = (Bytes::new(&number.to_be_bytes()), number < 32);
+                let (actor, mut siblings) = (Actor { node: NodeId(99), epoch: 1 }, Siblings::default());
+                let first = if is_large { large.clone() } else { "1".into() };
+                for value in core::iter::once(Some(first)).chain((is_large == deletes_large).then_some(None))
+                {
+                    siblings.write(actor, &siblings.clock().clone(), WallTime(1), value);
+                    bench.act(|replica, ctx| replica.merge(&key, &siblings, ctx).map(drop)).expect("stored");
+                }
+                bench.sync();
+            }
+            assert_eq!(bench.replica.store.engine.reclaim(), deletes_large);
+        }
+    }
 
     /// A reclamation rewrites the whole store. Overwrites do not need one, because they trigger ordinary compactions.
     #[test]

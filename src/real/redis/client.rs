@@ -35,6 +35,8 @@ const PIPELINE_MAX: usize = 128 << 20;
 /// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
 /// or the partial request would stay in memory indefinitely.
 pub const STALL: Duration = Duration::from_secs(30);
+/// The input that a client with unread replies must send within [`STALL`] to keep its connection.
+const PROGRESS_MIN: usize = 256 << 10;
 /// The maximum time spent reading and discarding input before a connection is closed.
 const DISCARDING: Duration = Duration::from_secs(1);
 /// The number of bytes that a client may send without authenticating.
@@ -80,6 +82,7 @@ impl Clients {
             used: 0,
             output: Vec::new(),
             written: 0,
+            unread: None,
             unauthenticated: 0,
             ended: false,
             rests_until: None,
@@ -148,6 +151,8 @@ struct Connection {
     /// The encoded replies. The first `written` bytes have already been sent.
     output: Vec<u8>,
     written: usize,
+    /// While replies are waiting: when the client last made progress, and the bytes received or consumed since.
+    unread: Option<(Instant, usize)>,
     /// The number of bytes consumed since the client was last known to be authenticated.
     unauthenticated: usize,
     /// Whether the client has half-closed the connection.
@@ -180,6 +185,7 @@ impl Connection {
                 is_full && !self.output.is_empty() && self.session.is_known() && self.long_pipeline.is_none();
             self.input.reserve(if room { READ } else { 0 });
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
+            let patience = patience.saturating_sub(self.unread_for());
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
@@ -197,6 +203,7 @@ impl Connection {
                     Exchanged::Sent(bytes) => self.wrote(bytes),
                     Exchanged::Received(bytes) => {
                         self.traffic.received.add(bytes);
+                        self.note_progress(bytes);
                         self.ended = bytes == 0;
                     }
                 },
@@ -206,6 +213,22 @@ impl Connection {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
             }
+        }
+    }
+
+    /// Returns how long the client has left its replies unread. A long pipeline that keeps arriving counts as progress,
+    /// but a trickle of commands does not.
+    fn unread_for(&mut self) -> Duration {
+        if self.output.is_empty() {
+            return Duration::ZERO;
+        }
+        self.unread.take_if(|(_, progress)| *progress >= PROGRESS_MIN);
+        self.unread.get_or_insert_with(|| (Instant::now(), 0)).0.elapsed()
+    }
+
+    fn note_progress(&mut self, bytes: usize) {
+        if let Some((_, progress)) = &mut self.unread {
+            *progress += bytes;
         }
     }
 
@@ -226,6 +249,7 @@ impl Connection {
         for batches in 1.. {
             let taken = self.session.feed(&self.input[self.used..], self.output.len());
             self.used += taken;
+            self.note_progress(taken);
             self.unauthenticated = if self.session.is_known() { 0 } else { self.unauthenticated + taken };
             if self.unauthenticated > UNAUTHENTICATED_MAX {
                 self.session.close();
@@ -283,6 +307,7 @@ impl Connection {
     fn wrote(&mut self, bytes: usize) {
         self.traffic.sent.add(bytes);
         self.written += bytes;
+        self.unread = None;
         assert!(self.written <= self.output.len());
         if self.written == self.output.len() {
             self.output.clear();
@@ -385,6 +410,21 @@ mod tests {
         };
         tokio::time::timeout(PATIENCE * 100, closing).await.expect("the node closes the connection");
         assert!(replies.starts_with("+PONG\r\n-") && begun.elapsed() >= PATIENCE, "{replies}");
+    }
+
+    #[tokio::test]
+    async fn a_trickle_of_commands_does_not_keep_unread_replies_in_memory() {
+        let (inbox, _outlet) = inbox::new();
+        let (_keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        let pipeline = format!("*2\r\n$4\r\nECHO\r\n$65536\r\n{}\r\n", "x".repeat(1 << 16)).repeat(1_000);
+        client.write_all(pipeline.as_bytes()).await.expect("the node keeps reading");
+        let trickle = async {
+            while client.write_all(b"PING\r\n").await.is_ok() {
+                tokio::time::sleep(PATIENCE / 10).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE * 50, trickle).await.expect("the node closes the connection");
     }
 
     #[tokio::test]

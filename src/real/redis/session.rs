@@ -29,7 +29,7 @@ use crate::real::redis::commands::connection::ONE_DATABASE;
 use crate::real::redis::commands::refused::has_subcommands;
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::Handle;
-use crate::real::redis::keys::{Claim, Claims, Keys};
+use crate::real::redis::keys::{Claim, Claims, Keys, Touch};
 use crate::real::redis::pending::{Pending, Waiting};
 use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::resp::{self, Dialect, Parsed, ProtocolError, Value};
@@ -431,7 +431,7 @@ impl Session {
             }
             (Step::Exec, Some(transaction)) => {
                 let touches = transaction.touches(&self.watches);
-                if !self.has_room(touches.len()) || self.keys.conflict(&self.keys.claims(&touches)) {
+                if !self.has_room(weight(&touches)) || self.keys.conflict(&self.keys.claims(&touches)) {
                     return false;
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
@@ -511,10 +511,10 @@ impl Session {
     fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
         let touches = core::mem::take(&mut task.touches);
         let claims = self.keys.claims(&touches);
-        if !self.has_room(touches.len()) || !self.reserve(&claims) {
+        if !self.has_room(weight(&touches)) || !self.reserve(&claims) {
             return false;
         }
-        self.touched += touches.len();
+        self.touched += weight(&touches);
         self.open += 1;
         self.server.inbox.begun(1);
         let seq = self.pending.wait(self.dialect, Waiting::new(claims, None, 1));
@@ -568,6 +568,11 @@ impl Drop for Session {
         self.server.inbox.ended(self.open - self.batch.len());
         self.server.roll.leave(self.number);
     }
+}
+
+/// Returns how much a task counts towards [`TOUCHED_MAX`]. Listings run one at a time: their replies can be huge.
+fn weight(touches: &[Touch]) -> usize {
+    touches.iter().map(|touch| if touch.key().is_some() { 1 } else { TOUCHED_MAX }).sum()
 }
 
 #[cfg(test)]

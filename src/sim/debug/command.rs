@@ -9,7 +9,7 @@ use serde_json::json;
 use toml::{Table, Value};
 
 use super::condition::{CONDITIONS, Condition, node};
-use super::session::{Edit, Session};
+use super::session::{Edit, Interrupted, Session};
 use super::{Reply, address, compare, data, show, why};
 use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant, SPANS};
@@ -69,10 +69,21 @@ type Answer = Result<Reply, String>;
 impl Debugger {
     /// Runs a command and returns its output. If the core panics, the session rewinds to just before the panic.
     pub fn obey(&mut self, line: &str) -> Answer {
-        catch_unwind(AssertUnwindSafe(|| self.perform(line))).unwrap_or_else(|_| {
+        let start = self.session.events();
+        catch_unwind(AssertUnwindSafe(|| self.perform(line))).unwrap_or_else(|payload| {
             let event = self.session.events();
-            self.session.go_to(event.saturating_sub(1));
-            Err(format!("the core panicked during event #{event}. You are now just before that event"))
+            let (moment, error) = match payload.is::<Interrupted>() {
+                true => (event, format!("interrupted at #{event}; the command began at #{start}")),
+                false => (
+                    event.saturating_sub(1),
+                    format!("the core panicked during event #{event}. You are now just before that event"),
+                ),
+            };
+            // This replay must not be interrupted, because nothing would catch that.
+            let interrupt = core::mem::take(&mut self.session.interrupt);
+            self.session.go_to(moment);
+            self.session.interrupt = interrupt;
+            Err(error)
         })
     }
 
@@ -121,8 +132,8 @@ impl Debugger {
             ["undo"] if self.session.undo() => Ok(self.place()),
             ["undo"] => Err("there is no change to undo".into()),
             ["verdict"] => Ok(self.verdict()),
-            ["help"] => Ok(help()),
-            [other, ..] => Err(format!("unknown command: {other}. `help` lists all commands")),
+            ["help", ..] => Ok(help()),
+            [other, ..] => Err(usage(other)),
         }
     }
 
@@ -200,6 +211,7 @@ impl Debugger {
 
     /// Runs forward until the condition becomes true.
     fn until(&mut self, mut condition: Condition) -> Answer {
+        let start = self.session.events();
         condition.begin(self.session.world());
         let never = match condition.holds() {
             true => "the condition was already met, and the run ends before it becomes true again",
@@ -209,7 +221,7 @@ impl Debugger {
             let is_wanted = condition.before(self.session.world());
             let goes_on = self.session.step();
             if !goes_on || condition.after(self.session.world(), is_wanted) {
-                self.session.go_to(self.session.events());
+                self.session.go_to(if goes_on { self.session.events() } else { start });
                 return if goes_on { Ok(self.place()) } else { Err(never.into()) };
             }
         }
@@ -219,8 +231,9 @@ impl Debugger {
     /// time.
     fn since(&mut self, words: &[&str]) -> Answer {
         let now = self.session.events();
-        let mut end = now;
         let parsed = Condition::parse(self.session.world(), words)?;
+        // The search skips the current event, so that repeating the command visits one occurrence after another.
+        let mut end = now.saturating_sub(parsed.is_momentary().into());
         let mut present = parsed.clone();
         present.begin(self.session.world());
         let is_past = !present.holds() && !present.is_momentary();
@@ -247,7 +260,7 @@ impl Debugger {
             end = start;
         }
         self.session.go_to(now);
-        Err("this has not happened yet".into())
+        Err("this has not happened before".into())
     }
 
     fn why(&mut self, question: &[&str]) -> Answer {
@@ -373,6 +386,15 @@ fn seconds(text: &str) -> Option<Instant> {
         };
         (0.0..1e9).contains(&seconds).then(|| Instant((seconds * 1e9).round() as u64 + rest))
     })
+}
+
+/// Explains why a line that begins with `word` is not a command.
+fn usage(word: &str) -> String {
+    let forms = COMMANDS.iter().map(|(form, _)| *form).filter(|form| form.split(' ').next() == Some(word));
+    match forms.collect::<Vec<_>>().join(", or ") {
+        forms if forms.is_empty() => format!("unknown command: {word}. `help` lists all commands"),
+        forms => format!("expected: {forms}"),
+    }
 }
 
 fn help() -> Reply {

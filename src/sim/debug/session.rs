@@ -4,10 +4,13 @@
 //! reaches exactly the same state as before.
 
 use core::mem;
+use std::boxed::Box;
 use std::collections::BTreeMap;
 use std::format;
+use std::panic::resume_unwind;
 use std::string::String;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec::Vec;
 
 use super::show;
@@ -61,7 +64,12 @@ impl Snapshot {
     }
 }
 
+/// The payload with which an interrupted [`Session::step`] unwinds.
+pub struct Interrupted;
+
 pub struct Session {
+    /// Set by a signal handler to abandon the current command before its next event.
+    pub interrupt: Arc<AtomicBool>,
     now: Simulation,
     /// A description of the last event.
     last: Option<String>,
@@ -79,7 +87,15 @@ impl Session {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Session {
         let now = begin(scenario, seed);
         let copies = BTreeMap::from([(0, Snapshot::of(&now))]);
-        Session { now, last: None, copies, copy_every: COPY_EVERY, nearby: None, edits: Vec::new() }
+        Session {
+            interrupt: Arc::default(),
+            now,
+            last: None,
+            copies,
+            copy_every: COPY_EVERY,
+            nearby: None,
+            edits: Vec::new(),
+        }
     }
 
     pub fn simulation(&self) -> &Simulation {
@@ -119,6 +135,9 @@ impl Session {
 
     /// Processes the next event. Returns false if the run has ended.
     pub fn step(&mut self) -> bool {
+        if self.interrupt.swap(false, Ordering::Relaxed) {
+            resume_unwind(Box::new(Interrupted));
+        }
         if self.is_over() || self.now.step().is_none() {
             return false;
         }
@@ -293,6 +312,16 @@ mod tests {
 
     fn session() -> Session {
         Session::new(Arc::new(Scenario::read(SMALL, "small").expect("a scenario")), 42)
+    }
+
+    #[test]
+    fn an_interrupt_abandons_one_move() {
+        let mut session = session();
+        session.interrupt.store(true, Ordering::Relaxed);
+        let moved = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| session.go_to(9)));
+        assert!(moved.is_err_and(|payload| payload.is::<Interrupted>()) && session.events() == 0);
+        session.go_to(9);
+        assert_eq!(session.events(), 9);
     }
 
     #[test]

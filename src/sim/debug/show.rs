@@ -114,6 +114,7 @@ pub fn key(world: &World, key: &Bytes) -> String {
             "  {:>12}  {}\n",
             story::exact(operation.start),
             story::numbered(world, index)
+                + if world.open_indices().any(|open| open == index) { " yet" } else { "" }
         ));
     }
     text

@@ -197,7 +197,9 @@ fn course(session: &mut Session, index: usize, width: usize) -> Reply {
         text.push_str(&format!("  and with {more} more\n"));
     }
     let recorder = repeat(session, Some(key), &mut |_| {});
-    let is_during = |row: &Row| row.concerns_key && (start..=end).contains(&row.at);
+    // The client's previous operation may end at the moment when this one starts.
+    let is_previous = |row: &Row| row.kind == Kind::Response && row.at == start && start < end;
+    let is_during = |row: &Row| row.concerns_key && !is_previous(row) && (start..=end).contains(&row.at);
     let is_other = |row: &Row| {
         [row.from, row.to]
             .iter()

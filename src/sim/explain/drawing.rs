@@ -1,10 +1,11 @@
 //! Renders a [`Diagram`] as SVG.
 //!
-//! Time runs from top to bottom. All rows have the same height, regardless of the time between them, because most
+//! Time runs from top to bottom. The distance between rows does not depend on the time between them, because most
 //! events happen in quick succession. The drawing adapts to light and dark themes, and each arrow has a tooltip.
 
 use std::format;
 use std::string::String;
+use std::vec::Vec;
 
 use minijinja::HtmlEscape;
 
@@ -18,6 +19,9 @@ const LEFT: usize = 170;
 const STEP: usize = 56;
 const HEIGHT: usize = 22;
 const LETTER: usize = 8;
+/// Descriptions wrap so that the diagram fits into a page of this width, but they always get this many characters.
+const WIDTH: usize = 1040;
+const LETTERS_MIN: usize = 40;
 
 const STYLE: &str = "\
 :root { color-scheme: light dark }
@@ -39,7 +43,8 @@ pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
     let (mut body, mut y, mut last) = (String::new(), 0, None);
     for rows in diagram.rows.chunks(NAMES_EVERY) {
         y += HEIGHT;
-        let (top, end) = (y + 8, y + rows.len() * HEIGHT + 8);
+        let count: usize = rows.iter().map(|(_, row)| lines(diagram, row).len()).sum();
+        let (top, end) = (y + 8, y + count * HEIGHT + 8);
         for (place, lane) in diagram.lanes.iter().enumerate() {
             let x = x(place);
             body.push_str(&format!(
@@ -53,9 +58,16 @@ pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
             let is_first = last.replace(row.event) != Some(row.event);
             let id = if is_first { format!(" id=\"{prefix}-{}\"", row.event) } else { String::new() };
             body.push_str(&format!("<g class=\"{class}\"{id}>{}</g>\n", of_row(diagram, row, y, *skipped)));
+            y += (lines(diagram, row).len() - 1) * HEIGHT;
         }
     }
-    let letters = diagram.rows.iter().map(|(_, row)| described(row).chars().count()).max().unwrap_or(0);
+    let letters = diagram
+        .rows
+        .iter()
+        .flat_map(|(_, row)| lines(diagram, row))
+        .map(|line| line.chars().count())
+        .max()
+        .unwrap_or(0);
     let (width, height) = (x(diagram.lanes.len()) + letters * LETTER, y + HEIGHT);
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"diagram\" width=\"{width}\" height=\"{height}\" \
@@ -68,15 +80,29 @@ fn x(place: usize) -> usize {
     LEFT + place * STEP + STEP / 2
 }
 
+/// Splits a row's description into one or more lines. The lines keep their spaces, so a browser can search across them.
+fn lines(diagram: &Diagram, row: &Row) -> Vec<String> {
+    let room = (WIDTH.saturating_sub(x(diagram.lanes.len())) / LETTER).max(LETTERS_MIN);
+    let mut lines = Vec::from([String::new()]);
+    for word in described(row).split_inclusive(' ') {
+        match lines.last_mut() {
+            Some(line) if line.is_empty() || line.len() + word.len() <= room => line.push_str(word),
+            _ => lines.push(word.into()),
+        }
+    }
+    lines
+}
+
 fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
     let skipped = if skipped > 0 { format!(" (preceding events omitted: {skipped})") } else { String::new() };
-    let what = described(row);
+    let (what, lines) = (described(row), lines(diagram, row));
     let (event, at, mark) = (row.event, story::exact(row.at), diagram.mark(row).unwrap_or(' '));
     let mut svg = format!(
-        "<title>#{event} at {at}: {}{skipped}</title>\n<rect y=\"{}\" width=\"100%\" height=\"{HEIGHT}\"/>\n\
+        "<title>#{event} at {at}: {}{skipped}</title>\n<rect y=\"{}\" width=\"100%\" height=\"{}\"/>\n\
          <text x=\"8\" y=\"{}\">#{event} {at} {mark}</text>\n",
         HtmlEscape(&what),
         y - HEIGHT / 2,
+        lines.len() * HEIGHT,
         y + 4,
     );
     let style = match row.kind {
@@ -102,5 +128,7 @@ fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
         _ => {}
     }
     let right = LEFT + diagram.lanes.len() * STEP + 10;
-    svg + &format!("<text x=\"{right}\" y=\"{}\">{}</text>", y + 4, HtmlEscape(&what))
+    let spans = lines.iter().zip((y + 4..).step_by(HEIGHT));
+    let spans = spans.map(|(line, y)| format!("<tspan x=\"{right}\" y=\"{y}\">{}</tspan>", HtmlEscape(line)));
+    svg + &format!("<text>{}</text>", spans.collect::<String>())
 }

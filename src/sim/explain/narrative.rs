@@ -40,8 +40,12 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     // A loss begins with the first removal and is complete with the last.
     let mut removals = rows.iter_mut().filter(|(.., row)| row.removes);
     [removals.next(), removals.next_back()].into_iter().flatten().for_each(|(weight, ..)| *weight = 5);
-    // Ties are broken in favour of the row closer to the failure.
-    rows.sort_by_key(|(weight, place, _)| (*weight, *place));
+    // Ties are broken in favour of the row closer to the failure. Earlier responses are dropped first, because they
+    // mean nothing without their requests.
+    let last = rows.iter().rfind(|(.., row)| row.kind == Kind::Response).map(|(_, place, _)| *place);
+    rows.sort_by_key(|(weight, place, row)| {
+        (*weight, row.kind != Kind::Response || Some(*place) == last, *place)
+    });
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
     rows.sort_by_key(|(_, place, _)| *place);
     rows.into_iter().map(|(.., row)| Sentence { event: row.event, text: sentence(diagram, row) }).collect()

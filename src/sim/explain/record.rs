@@ -523,7 +523,7 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
 fn details(action: &Action) -> String {
     let is_plain = !matches!(action, Action::Configure { .. } | Action::Commit { .. });
     match action.hosts() {
-        [Some(_), None] if is_plain => String::new(),
+        [Some(_), None] if is_plain => story::extent(action),
         _ => format!(" {}", action.whom()),
     }
 }

@@ -3,9 +3,11 @@
 
 use std::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::SweepProgress;
 use crate::node::Node;
@@ -106,6 +108,10 @@ pub trait Inspect {
 
     fn is_full(&self) -> bool {
         self.node().look().is_full()
+    }
+
+    fn repeats(&self) -> Vec<(Bytes, RegisterBallot)> {
+        self.node().look().repeats()
     }
 
     fn errand(&self, op: OpId) -> Option<Errand> {

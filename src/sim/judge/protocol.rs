@@ -152,8 +152,12 @@ impl Protocol {
                 finding
             }
             Observation::ProposalArrived { host, ref key, ballot } => {
-                self.replies.note_proposal(host, key, ballot);
-                None
+                return self.replies.note_proposal(host, key, ballot);
+            }
+            // No frame carries the proposal if the node's own vote is the only one missing.
+            Observation::Reached { host, fact: Fact::RegisterRepeated, .. } => {
+                let repeats = world.hosts()[host].node.iter().flat_map(Core::repeats);
+                return repeats.for_each(|(key, ballot)| self.replies.note_proposal(host, &key, ballot));
             }
             Observation::RewriteStarted { host } => subject(host).and_then(|it| losses::rewrites(&it)),
             Observation::Believes { host } => {

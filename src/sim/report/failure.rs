@@ -282,10 +282,13 @@ fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
         {
             destructive = destructive.max(Some(line.clone()));
         }
-        lines.extend(effect.ended.is_none_or(|ended| ended >= from).then_some(line));
+        let lasts_until = |at| effect.ended.is_none_or(|ended| ended >= at);
+        lines.extend(lasts_until(from).then_some((fault.action.ends() && lasts_until(to), line)));
     }
-    lines.retain(|line| Some(line) != destructive.as_ref());
+    // Faults that were still active at the failure take precedence.
     lines.sort();
+    let mut lines: Vec<story::Line> = lines.into_iter().map(|(_, line)| line).collect();
+    lines.retain(|line| Some(line) != destructive.as_ref());
     lines.extend(destructive);
     let omitted = lines.drain(..lines.len().saturating_sub(FAULTS_SHOWN)).count();
     if let Some((_, told)) = lines.iter_mut().max().filter(|_| omitted > 0) {

@@ -97,8 +97,8 @@ fn figures(world: &World, setting: &Setting) -> Vec<Named> {
     let figures = [
         ("operations", classes.total().to_string()),
         ("succeeded", share),
-        ("gets, p50 / p99", latency(false)),
-        ("puts, p50 / p99", latency(true)),
+        ("reads, p50 / p99", latency(false)),
+        ("writes, p50 / p99", latency(true)),
         ("simulated", world.now().to_string()),
         ("took", Duration(setting.wall_ns).to_string()),
         ("events", world.events().to_string()),

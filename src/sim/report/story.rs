@@ -4,10 +4,11 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
-use crate::sim::world::fault::{Effect, Fault};
+use crate::sim::world::clock::ClockFault;
+use crate::sim::world::fault::{Action, Effect, Fault};
 use crate::sim::world::operation::{End, Kind, Lifetime, Operation};
 
 /// The maximum number of characters shown for a value.
@@ -48,7 +49,19 @@ pub fn of_fault(fault: &Fault, effect: &Effect) -> String {
         (Some(began), Some(ended)) if ended > began => format!(" for {}", ended.since(began)),
         _ => String::new(),
     };
-    format!("fault: {} {}{lasts}", fault.action.kind(), fault.action.whom())
+    format!("fault: {} {}{}{lasts}", fault.action.kind(), fault.action.whom(), extent(&fault.action))
+}
+
+/// Describes how wrong a clock is, in parentheses after a space. Returns nothing for other faults.
+pub fn extent(action: &Action) -> String {
+    let Action::Clock { what, .. } = action else { return String::new() };
+    match *what {
+        ClockFault::Offset(nanos) | ClockFault::Jump(nanos) => {
+            format!(" ({} {})", Duration(nanos.unsigned_abs()), if nanos < 0 { "behind" } else { "ahead" })
+        }
+        ClockFault::Drift(ppm) => format!(" (drifts by {ppm:+} ppm)"),
+        ClockFault::Freeze => " (frozen)".into(),
+    }
 }
 
 /// Describes an operation and its result, such as `c0 put k1 = 7 through n2: acknowledged by 2 nodes`.

@@ -4,8 +4,8 @@ use super::Engine;
 use crate::disk::Disk;
 use crate::storage::error::Poisoned;
 
-/// A reclamation is worthwhile if at least one in this many entries is a recent delete, and if the store has at least
-/// this fraction of a memtable's size.
+/// A reclamation is worthwhile if recent deletes have made at least one in this many bytes obsolete, and if the store
+/// has at least this fraction of a memtable's size.
 const ONE_IN: u64 = 8;
 
 impl Engine {
@@ -33,22 +33,20 @@ impl Engine {
         self.headroom.is_short
     }
 
-    /// Counts a write that makes a value obsolete. The engine counts its own deletes; the caller reports the tombstones
-    /// that it stores as values.
-    pub fn note_delete(&mut self) {
-        self.reclaim.deletes = self.reclaim.deletes.saturating_add(1);
+    /// Records that a delete has made `bytes` obsolete. The engine reports the keys that it deletes, but it
+    /// does not read their values. The caller reports the values, including those that it replaces with tombstones.
+    pub fn note_obsolete(&mut self, bytes: usize) {
+        self.reclaim.obsolete = self.reclaim.obsolete.saturating_add(bytes as u64);
         self.reclaim.is_owed |= self.headroom.is_short;
     }
 
     /// Schedules a reclamation if it is worthwhile, and returns true if so. The interval between calls limits how
     /// often the store is rewritten.
     pub fn reclaim(&mut self) -> bool {
-        let unflushed = self.appended().0.saturating_sub(self.flushed.0);
-        let entries = self.levels.tables().fold(unflushed, |sum, table| sum.saturating_add(table.entries));
-        let is_due =
-            self.reclaim.deletes > entries / ONE_IN && self.size() >= self.config.memtable_bytes / ONE_IN;
+        let size = self.size();
+        let is_due = self.reclaim.obsolete > size / ONE_IN && size >= self.config.memtable_bytes / ONE_IN;
         if is_due {
-            (self.reclaim.is_wanted, self.reclaim.deletes) = (true, 0);
+            (self.reclaim.is_wanted, self.reclaim.obsolete) = (true, 0);
         }
         is_due
     }
@@ -59,7 +57,7 @@ impl Engine {
     pub fn reclaim_urgently(&mut self) -> bool {
         let is_due = self.reclaim.is_owed && !self.is_writing_tables() && self.pick().is_none();
         if is_due {
-            (self.reclaim.is_wanted, self.reclaim.is_owed, self.reclaim.deletes) = (true, false, 0);
+            (self.reclaim.is_wanted, self.reclaim.is_owed, self.reclaim.obsolete) = (true, false, 0);
         }
         is_due
     }

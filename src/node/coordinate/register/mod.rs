@@ -122,9 +122,12 @@ impl Registers {
         }
     }
 
-    /// Starts a phase and sends the phase's query to all replicas.
+    /// Starts a phase and sends the phase's query to each replica whose answer is not known yet.
     fn ask(&mut self, key: &Bytes, phase: RoundPhase, ctx: &mut Context) {
-        let (Ok(poll), Some(round)) = (poll(key, ctx), self.rounds.get_mut(key)) else { return };
+        let (Ok(mut poll), Some(round)) = (poll(key, ctx), self.rounds.get_mut(key)) else { return };
+        if let RoundPhase::Repeat(state) = &phase {
+            poll.inherit_votes(&round.poll, state);
+        }
         self.questions.remove(&round.question);
         ctx.end_wait(round.question, round.late);
         (round.question, round.asked) = (ctx.begin_question(), ctx.now.mono);
@@ -204,6 +207,15 @@ impl Registers {
             }
         }
         self.ask(key, RoundPhase::Accept(Arc::new(next)), ctx);
+    }
+
+    /// Returns the key and ballot of each state that a read is asking the replicas to accept again.
+    pub fn repeats(&self) -> Vec<(Bytes, RegisterBallot)> {
+        let repeat = |key: &Bytes| match &self.rounds.get(key)?.phase {
+            RoundPhase::Repeat(state) => Some((key.clone(), state.ballot()?)),
+            _ => None,
+        };
+        self.questions.values().filter_map(repeat).collect()
     }
 
     /// Handles a replica's reply.

@@ -15,6 +15,7 @@
 //! acknowledged when the write began, so it remains a sibling.
 
 pub mod ask;
+mod hint_budget;
 pub mod number;
 pub mod state;
 
@@ -36,6 +37,7 @@ use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, dead_first, further_stand_in, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
+use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::number::{
     Numbered, can_catch_up, number_again, number_and_store, number_hints,
 };
@@ -53,6 +55,7 @@ use crate::ring::token::slot_of;
 /// The writes that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Writes {
+    hint_budget: HintBudget,
     open: SortedQueue<OpId, Box<WriteOp>>,
     questions: Questions,
 }
@@ -316,7 +319,11 @@ impl Writes {
         if write.source == Source::Hints && !is_replica {
             standing.include(me, placement, slot);
         }
-        let StandIns { pairs, alone } = standing;
+        let StandIns { mut pairs, alone } = standing;
+        self.hint_budget.refill(ctx);
+        let is_optional =
+            pairs.len() == 1 && write.source == Source::Data && self.hint_budget.declines(&write, ctx);
+        let optional = if is_optional { pairs.pop() } else { None };
         pairs.iter().for_each(|&(node, target)| write.tally.stand_in(node, target));
         // The write does not wait for replicas that have no stand-in. Otherwise, writes would stay open until their
         // deadlines whenever a node was down.
@@ -337,6 +344,12 @@ impl Writes {
         }
         for &node in &write.keepers {
             ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
+        }
+        // The hint follows the fetch, whose reply would otherwise wait for the hint to reach the disk.
+        if let Some((node, target)) = optional {
+            ctx.fact(Fact::HintOptional);
+            write.tally.excuse(target);
+            ctx.send(node, hint(target, NO_REPLY, &write));
         }
         write.late = ctx.wait(op, ctx.patience(slot, write.patience(ctx)));
         self.open.insert(op, write);

@@ -25,7 +25,8 @@ use crate::real::host::descriptors::CAUSES;
 pub const AHEAD: usize = 256 << 10;
 /// The limit on the space allocated after a log's content, before rounding. Recovery has to read through this space.
 const ALLOCATED_MAX: u64 = 4 << 20;
-static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
+/// One piece of a log's padding. Linux may cache a larger write as a single page, all of which each append would dirty.
+static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
 #[derive(Debug)]
 pub struct OpenFile {
@@ -247,8 +248,9 @@ impl OpenFile {
         }
         let is_allocated = is_large && self.set_aside(room, after(ample));
         let end = if is_allocated { after(ample) } else { after(AHEAD as u64).max(room) };
-        let is_extended =
-            is_allocated || self.file.write_all_at(&ZEROS[..(end - room) as usize], room).is_ok();
+        let pad =
+            |at: u64| self.file.write_all_at(&ZEROS[..ZEROS.len().min((end - at) as usize)], at).is_ok();
+        let is_extended = is_allocated || (room..end).step_by(ZEROS.len()).all(pad);
         self.is_cramped.store(!is_extended, Ordering::Relaxed);
         let room = if is_extended { end } else { room };
         lock(&self.state).room = room;

@@ -162,14 +162,16 @@ fn dbsize() -> Action {
 fn randomkey() -> Action {
     over_all(async |node| {
         let slot = chance::pick((0..SLOTS).collect(), 1).pop().unwrap_or(0);
-        for start in [slot, 0] {
+        let mut size = 100;
+        for (start, end) in [(slot, SLOTS), (0, slot)] {
             let mut from = Some((Slot(start), Bytes::default()));
-            while let Some(place) = from {
-                let Listed { keys, next, .. } = node.list(place, 100).await?;
+            while let Some(place) = from.filter(|(slot, _)| slot.0 < end) {
+                let Listed { keys, next, .. } = node.list(place, size).await?;
                 if let Some((key, _)) = chance::pick(keys, 1).pop() {
                     return Ok(Value::Bulk(key));
                 }
-                from = next;
+                // A page without keys may be the start of a long run of tombstones.
+                (from, size) = (next, PAGE_MAX);
             }
         }
         Ok(Value::Null)

@@ -1,0 +1,75 @@
+//! [`HintBudget`]: keeps a long outage of one replica from using up the stand-ins' space.
+//!
+//! A stand-in never drops a hint that it has acknowledged. While only one replica is down, most writes reach their
+//! quorum without that hint. If such hints filled every stand-in, writes would fail as soon as a second replica did.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use crate::base::checksum::state_hash;
+use crate::base::id::NodeId;
+use crate::node::context::Context;
+use crate::node::coordinate::seats::only_dead_replica;
+use crate::node::coordinate::write::state::WriteOp;
+
+/// The approximate size of a stored hint without its key and values, in bytes.
+const OVERHEAD: usize = 96;
+
+/// The hints that this node has asked stand-ins to acknowledge although its writes did not need them.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct HintBudget {
+    /// The size of each hint, by the hash of its key. An overwrite merges into the existing hint.
+    sizes: BTreeMap<u64, usize>,
+    spent: usize,
+    targets: BTreeSet<NodeId>,
+}
+
+impl HintBudget {
+    /// Charges `write` to the budget if it needs no stand-in. Returns true if it does not fit, in which case it must
+    /// leave only an optional hint. The budgets of all members add up to half of one node's space.
+    pub fn declines(&mut self, write: &WriteOp, ctx: &Context) -> bool {
+        let Some(placement) = ctx.placement else { return false };
+        let dead = only_dead_replica(placement, write.slot, ctx);
+        let Some(target) = dead.filter(|&dead| write.tally.can_spare(dead)) else { return false };
+        self.targets.insert(target);
+        let budget = ctx.config.limits.hints_bytes_max / (2 * placement.layout().members().len()).max(1);
+        !self.charge(
+            state_hash(&write.key),
+            write.key.len() + write.siblings.value_bytes() + OVERHEAD,
+            budget,
+        )
+    }
+
+    fn charge(&mut self, key: u64, size: usize, budget: usize) -> bool {
+        let spent = self.spent - self.sizes.get(&key).unwrap_or(&0) + size;
+        if spent <= budget {
+            self.sizes.insert(key, size);
+            self.spent = spent;
+        }
+        spent <= budget
+    }
+
+    /// Restores the budget once the hints have been delivered.
+    pub fn refill(&mut self, ctx: &Context) {
+        if !self.targets.iter().any(|&target| ctx.view.keepers().has_any_for(target)) {
+            *self = HintBudget::default();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn an_overwrite_costs_only_its_growth_and_delivery_restores_the_budget() {
+        let mut budget = HintBudget::default();
+        let charges = [(1, 60), (1, 60), (2, 50), (2, 40), (1, 61), (1, 60)];
+        assert_eq!(
+            charges.map(|(key, size)| budget.charge(key, size, 100)),
+            [true, true, false, true, false, true]
+        );
+        Bench::new(3).act(|_, ctx| budget.refill(ctx));
+        assert!(budget.charge(3, 100, 100));
+    }
+}
