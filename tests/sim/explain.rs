@@ -388,27 +388,30 @@ fn the_debugger_says_that_a_node_no_longer_has_its_hint() {
     }
 }
 
+/// Returns the nearest passing run for a single read that fails because of `settings`.
+fn nearest_to_a_failed_read(name: &str, settings: &str) -> serde_json::Value {
+    let folder = Folder::new(name);
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster.nodes = 1\nrun.duration = '2s'\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]";
+    fs::write(&path, format!("{scenario}\n{settings}")).expect("a file");
+    let path = path.to_str().expect("valid UTF-8");
+    json(&kvsim(["explain", path, "--seed", "1", "--json"]))["nearest"].take()
+}
+
+/// The run also passes without the read, but only the pause explains the failure.
 #[test]
 fn the_nearest_passing_run_does_not_merely_hide_the_failure() {
-    let scenario = "sim-results/regressions/delete-does-not-cover-a-dropped-attempt.toml";
-    let nearest = &json(&kvsim(["explain", scenario, "--json", "--jobs", "1"]))["nearest"];
-    assert!(
-        nearest["hides"] == false && !text(&nearest["text"]).contains("no response"),
-        "{}",
-        nearest["text"]
-    );
+    let settings = "expect.latency.get.max = '100ms'\n\
+        fault = [{ pause = { at = '900ms', for = '500ms', node = 'n1' } }]";
+    let nearest = nearest_to_a_failed_read("explain-cause", settings);
+    assert!(nearest["hides"] == false && text(&nearest["text"]).contains("(pause)"), "{nearest}");
 }
 
 /// Any read is too slow for this limit, so the only way to avoid the failure is to prevent the read.
 #[test]
 fn an_explanation_admits_that_a_change_may_only_hide_the_failure() {
-    let folder = Folder::new("explain-hides");
-    let path = folder.0.join("run.toml");
-    let scenario = "cluster.nodes = 1\nrun.duration = '2s'\nexpect.latency.get.max = '1us'\n\
-        clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]";
-    fs::write(&path, scenario).expect("a file");
-    let path = path.to_str().expect("valid UTF-8");
-    let nearest = &json(&kvsim(["explain", path, "--seed", "1", "--json"]))["nearest"];
+    let nearest = nearest_to_a_failed_read("explain-hides", "expect.latency.get.max = '1us'");
     assert_eq!(nearest["hides"], true, "{nearest}");
     assert!(text(&nearest["text"]).contains("may only hide the failure"), "{nearest}");
 }
