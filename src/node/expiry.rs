@@ -33,7 +33,6 @@ use crate::node::request::{Command, Options, Outcome, Request};
 use crate::node::timer::Timer;
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
-use crate::storage::OnDamage;
 
 /// The number of keys that a node deletes concurrently even if its operations are slow.
 const WINDOW_MIN: usize = 16;
@@ -44,6 +43,9 @@ const TURN: Duration = Duration::from_secs(3600);
 /// The disk usage, in percent, from which expired keys no longer wait for all their replicas.
 const CROWDED: u8 = 80;
 const READ: Command = Command::Get { context: None };
+
+/// An entry in the expiry index.
+type IndexEntry = (WallTime, Bytes);
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
@@ -75,7 +77,7 @@ struct ExpiryStep {
 #[derive(Clone, Debug, Hash)]
 struct ExpiryPass {
     /// The index entry at which the pass resumes.
-    next: (WallTime, Bytes),
+    next: IndexEntry,
     /// The pass covers the index entries before this time. It is earlier than `due` in a pass over the backlog.
     end: WallTime,
     /// The keys that expired before this time may be deleted.
@@ -97,7 +99,7 @@ impl ExpiredKeys {
         }
         let mut pass = self.pass.take().unwrap_or_else(|| self.next_pass(replica, ctx));
         let max = room.min(ctx.config.limits.expiries_examined);
-        let entries = pass.entries(max, replica, ctx);
+        let (entries, mut rest) = pass.entries(max, replica, ctx);
         let (mut reads, mut done) = (Vec::new(), 0);
         for (until, key) in entries {
             let DueKey { ended, bytes, is_kept } = examine(&key, until, pass.due, replica, ctx);
@@ -123,11 +125,14 @@ impl ExpiredKeys {
             }
             done += weight(bytes);
             if done >= max {
-                pass.next = (until, [&key[..], &[0]].concat().into());
-                self.pass = Some(pass);
-                self.resume_later(max, replica, ctx);
+                rest = Some((until, [&key[..], &[0]].concat().into()));
                 break;
             }
+        }
+        if let Some(next) = rest {
+            pass.next = next;
+            self.pass = Some(pass);
+            self.resume_later(max, replica, ctx);
         }
         reads
     }
@@ -240,19 +245,27 @@ impl ExpiredKeys {
 
 impl ExpiryPass {
     /// Returns up to `max` of the remaining index entries, earliest first. Stops early at a damaged block.
-    fn entries(&self, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
+    /// If removed entries cut the scan short, also returns where to resume.
+    fn entries(
+        &self,
+        max: usize,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> (Vec<IndexEntry>, Option<IndexEntry>) {
+        let parse = |key: &[u8]| keyspace::parse_expiry_key(key).map(|(until, key)| (until, Bytes::new(key)));
         let (from, to) =
             (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.end, b""));
         let mut keys = Vec::new();
-        let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
-            keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
+        let skipped_max = ctx.config.limits.removed_skipped;
+        let scanned = replica.store.scan_index(&from, &to, skipped_max, ctx.disk, |engine_key| {
+            keys.extend(parse(engine_key));
             keys.len() < max
         });
         if scanned.is_err() {
             replica.store.expires_from = replica.store.expires_from.min(self.next.0);
             ctx.fact(Fact::DamageRefused);
         }
-        keys
+        (keys, scanned.ok().flatten().and_then(|rest| parse(&rest)))
     }
 }
 
@@ -394,6 +407,26 @@ mod tests {
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
         bench.act(|replica, ctx| expiry.on_outcome(delete.expect("a delete").0, None, replica, ctx));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx))[0].1.key, "d".into());
+    }
+
+    /// The read itself deletes a strong key, so no delete request follows that could count as progress.
+    #[test]
+    fn a_pass_keeps_its_pace_only_while_its_reads_delete_strong_keys() {
+        let [deleting, failing] = [found(&[]), None].map(|outcome| {
+            let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+            bench.shared.config.limits.expired_deleted = 1;
+            let mut siblings = written("value");
+            siblings.expire_at(siblings.versions()[0].dot, Some(bench.now.wall));
+            let key = Bytes::from("strong:key");
+            let saved =
+                bench.act(|replica, ctx| replica.store.save(&key, Default::default(), &siblings, ctx.disk));
+            assert!(saved.is_ok());
+            bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+            let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
+            assert!(bench.act(|replica, ctx| expiry.on_outcome(op, outcome, replica, ctx)).is_none());
+            bench.shared.timers.next().expect("the pass continues")
+        });
+        assert!(deleting < failing);
     }
 
     #[test]

@@ -43,7 +43,7 @@ facts! {
     LayoutsEnded = "layouts_ended",
     /// A node deleted its data for a slot that had moved to other nodes.
     SurplusRemoved = "surplus_removed",
-    /// A node started deleting an expired key.
+    /// A node started deleting an expired key, or finished deleting an expired strong key.
     ExpiredDeleted = "expired_deleted",
     /// A node asked only a quorum before deleting an expired key, because the key was overdue or its disk nearly full.
     ExpiredUnconfirmed = "expired_unconfirmed",
@@ -103,6 +103,10 @@ facts! {
     StampRefused = "stamp_refused",
     /// A plain write was repeated under a new dot because some nodes had versions that the first dot did not cover.
     WrittenAgain = "written_again",
+    /// An edit of a large key had to wait, because several others were in flight.
+    EditParked = "edit_parked",
+    /// A waiting edit joined the write of another edit.
+    EditGrouped = "edit_grouped",
     /// A node might have lost some of its own writes, so it queried the other replicas before writing to a key.
     OwnWritesAsked = "own_writes_asked",
     /// A coordinator queried other replicas before an edit or a delete, in case its own copy of the key was stale.

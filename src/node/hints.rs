@@ -122,6 +122,7 @@ impl Hints {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        // The backlog consists of replies, so an optional hint does not add to it. The engine limits its own work.
         let refused = op != NO_REPLY && replica.is_backlogged(from, ctx);
         let known = if op == NO_REPLY { None } else { self.kept_of(key, replica, ctx) };
         // Requested hints are never dropped, because the coordinator may be relying on them.
@@ -203,6 +204,10 @@ impl Hints {
             page.entries.push(KeyEntry::new(&place.1, &siblings, ctx.now.wall));
         }
         Some(page)
+    }
+
+    pub fn targets_of(&self, key: &[u8]) -> Vec<NodeId> {
+        self.index.targets_of(key)
     }
 
     /// Returns the merged data from all readable hints for a key, or `None` if there are none.

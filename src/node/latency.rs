@@ -160,7 +160,8 @@ impl Foreground {
             >= ACTIVE
     }
 
-    fn is_strained(&self) -> bool {
+    /// Returns whether client requests are now much slower than in quiet periods.
+    pub fn is_strained(&self) -> bool {
         let (Some(quiet), Some(recent)) =
             (self.quiet.within_all_but(OUTLIERS), self.recent.within_all_but(OUTLIERS))
         else {

@@ -17,8 +17,8 @@ chosen_limits! {
     ops_max: usize = 16_384, 1 to 1 << 20;
     /// Requests that may wait for the disk, per sender (including the node itself). Additional requests are rejected.
     backlog_max: u32 = 4_096, 1 to 1 << 20;
-    /// Bytes of hints that a node keeps for others. At this limit, the node drops the oldest hints that no write relies
-    /// on. If no such hints remain, it rejects new ones.
+    /// Bytes of hints that a node keeps for others. At this limit, the node stores only hints that a write may rely on,
+    /// and drops the oldest optional hints to make room. If none remain, it rejects all new hints.
     hints_bytes_max: usize = 256 << 20, 0 to u32::MAX;
     /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
     forwards_remembered: usize = 16_384, 1 to 1 << 16;
@@ -86,6 +86,14 @@ chosen_limits! {
     in_flight_bytes: usize = 32 << 10, 512 to 1 << 20;
     /// Keys that may wait to be sent to a peer that lacks them. A later comparison finds the rest.
     repairs_waiting: usize = 4_096, 128 to 1 << 20;
+    /// Removed entries that a scan of the index of expiry times or deleted keys skips per step.
+    removed_skipped: usize = 16_384, 64 to 1 << 20;
+    /// Bytes of data from which concurrent edits of a key share writes, once 64 times as much is in flight.
+    grouped_bytes: usize = 4_096, 0 to u32::MAX;
+    /// Writes and queries for one such key that may be in flight regardless of its size.
+    edits_in_flight: usize = 4, 1 to 1 << 20;
+    /// Waiting edits that may join another edit's write. The limit keeps steps short.
+    edits_grouped: usize = 32, 1 to 256;
     /// Milliseconds for which a node remembers a silent node that is not a member.
     former_millis: u64 = 3_600_000, 1_000 to u32::MAX;
 }

@@ -141,6 +141,11 @@ impl<'a> Look<'a> {
         self.at.hints.len() as u64
     }
 
+    /// Returns whether this node is rejecting hints because those that it must keep have used up the space.
+    pub fn is_full_of_hints(self) -> bool {
+        self.at.replica.refused_hint.is_some() && !self.at.hints.is_empty()
+    }
+
     /// Returns whether this node may still have writes to hand over after its cluster has yielded to another cluster.
     pub fn hands_over(self) -> bool {
         self.cluster.surplus().is_none_or(|surplus| surplus == Surplus::Unknown)
@@ -149,6 +154,11 @@ impl<'a> Look<'a> {
     /// Returns whether this node keeps a hint for a key.
     pub fn keeps_hint(self, key: &[u8]) -> bool {
         self.at.hints.keeps(key)
+    }
+
+    /// Returns the nodes for which this node keeps a hint for `key`.
+    pub fn hint_targets(self, key: &[u8]) -> Vec<NodeId> {
+        self.at.hints.targets_of(key)
     }
 
     /// Returns whether, as far as this node knows, the latest state of a key would survive a crash of the node.

@@ -16,6 +16,15 @@ pub struct Difference {
     pub messages: Vec<Exchange>,
 }
 
+impl Difference {
+    /// Returns the number of values that the two nodes will send each other.
+    pub fn repairs(&self) -> usize {
+        let wanted =
+            |message: &Exchange| if let Exchange::Want { keys, .. } = message { keys.len() } else { 0 };
+        self.send.len() + self.messages.iter().map(wanted).sum::<usize>()
+    }
+}
+
 /// Compares a page from the peer with this node's listing of the same span. The page must have been accepted by
 /// [`respond`](crate::repair::exchange::respond). If the two nodes have different digests for a key, each node sends
 /// its siblings to the other, so that both end up with the merged set.

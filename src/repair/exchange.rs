@@ -304,8 +304,13 @@ impl Exchange {
 
     /// Returns the last slot in a `Leaves` message, or `None` for any other message.
     pub fn last_slot(&self) -> Option<Slot> {
+        self.batch().map(|(_, last)| last)
+    }
+
+    /// Returns the number of slots in a `Leaves` message and the last of them.
+    pub fn batch(&self) -> Option<(usize, Slot)> {
         let Exchange::Leaves(leaves) = self else { return None };
-        leaves.last().map(|&(slot, _)| slot)
+        leaves.last().map(|&(slot, _)| (leaves.len(), slot))
     }
 
     /// Returns whether the recipient needs its Merkle trees to respond.

@@ -466,3 +466,25 @@ fn a_node_whose_rebuild_keeps_failing_is_not_counted_as_a_copy() {
     assert!(reply["slots_short"] == SLOTS && text.contains("missing or damaged on n2"), "{text}");
     assert_eq!(reply["layout"], 1, "no layout should list the new disk before it is complete");
 }
+
+#[test]
+fn the_status_warns_while_a_stand_in_has_no_room_for_hints() {
+    let mut table = Table::with(5, |config| config.limits.hints_bytes_max = 2500);
+    let (replicas, others) = table.replicas("key");
+    let warns = |table: &Table| {
+        let (reply, _) =
+            answer(table.nodes[&others[0]].look(), &Ask::Status, table.now).expect("the node answers");
+        let reply: Value = serde_json::from_str(&reply).expect("JSON");
+        render(&Task::Status, &reply).contains("no room to hold more writes")
+    };
+    table.partition(&replicas[1..]);
+    table.advance(Duration::from_secs(8));
+    for number in 0..3 {
+        assert!(!warns(&table));
+        table.put(replicas[0], &format!("{{key}}{number}"), &"v".repeat(1000));
+    }
+    assert!(warns(&table));
+    table.heal();
+    table.advance(A_WHILE);
+    assert!(!warns(&table));
+}

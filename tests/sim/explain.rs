@@ -115,6 +115,11 @@ fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
 }
 
 #[test]
+fn quit_ends_a_list_of_commands() {
+    assert_eq!(debug(LIGHT, "42", "show; quit; next"), debug(LIGHT, "42", "show"));
+}
+
+#[test]
 fn repeating_since_visits_earlier_occurrences() {
     let told = debug(LIGHT, "42", "goto 6s; since fact member_down; since fact member_down");
     let moments: Vec<u64> =

@@ -52,7 +52,7 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
             .collect::<Result<_, _>>()
             .map_err(|error| format!("kvsim: {error}"))?;
     }
-    for command in lines.iter().flat_map(|line| commands(line)) {
+    for command in lines.iter().flat_map(|line| commands(line)).take_while(|command| !is_quit(command)) {
         let answer = debugger.obey(command);
         if typed.json {
             let world = debugger.session.world();
@@ -78,6 +78,10 @@ fn commands(line: &str) -> impl Iterator<Item = &str> {
     line.split(';').map(str::trim).filter(|command| !command.is_empty())
 }
 
+fn is_quit(command: &str) -> bool {
+    matches!(command, "quit" | "exit" | "q")
+}
+
 /// Reads commands from a terminal until the user quits.
 fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     let mut editor: Editor<Words, DefaultHistory> = Editor::new()?;
@@ -95,14 +99,13 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(error),
         };
-        if matches!(line.trim(), "quit" | "exit" | "q") {
-            return Ok(());
-        }
         editor.add_history_entry(&line)?;
         interrupt.store(false, Ordering::Relaxed);
         let obey = |command| debugger.obey(command).map(|reply| terminal::show(&reply.text));
-        if let Err(error) = commands(&line).try_for_each(obey) {
+        if let Err(error) = commands(&line).take_while(|command| !is_quit(command)).try_for_each(obey) {
             say!("{error}");
+        } else if commands(&line).any(is_quit) {
+            return Ok(());
         }
     }
 }

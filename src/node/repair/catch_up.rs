@@ -2,7 +2,7 @@
 //!
 //! The initiator of the comparison sends the leaves of one batch of slots at a time. If the peer finds many differences
 //! in a batch, it invites the initiator to send the next batch. Without an invitation, the remaining slots wait for the
-//! next round. In-flight writes therefore generate no extra traffic, even though they briefly cause many slots to
+//! next round. In-flight writes therefore generate little extra traffic, even though they briefly cause many slots to
 //! differ.
 
 use alloc::vec::Vec;
@@ -12,19 +12,21 @@ use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::repair::batch_sizes::{BatchSizes, full_batch};
 use crate::node::repair::throttle::Throttle;
 use crate::node::replica::Replica;
 use crate::node::timer::Timer;
 use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Exchange};
 
-/// The approximate amount of data in a batch, in bytes. The peer may scan all of it in one step.
-const BATCH_SCANNED: u64 = 4 << 20;
+/// The number of differing leaves from which even a small batch earns an invitation.
+const DENSE_MIN: usize = 6;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct CatchUp {
     postponed: Option<Postponed>,
-    pub throttle: Throttle,
+    pub sizes: BatchSizes,
+    throttle: Throttle,
 }
 
 /// The slots that the latest large comparison has not reached yet.
@@ -42,6 +44,11 @@ enum Batch {
 }
 
 impl CatchUp {
+    pub fn round(&mut self, ctx: &Context) {
+        self.sizes.round(ctx);
+        self.throttle.adapt();
+    }
+
     /// Saves a peer's `roots` after this node has sent the peer a batch ending with slot `last`.
     pub fn postpone(&mut self, peer: NodeId, last: Slot, roots: Vec<(Slot, u64)>, now: Instant) {
         self.postponed = Some(Postponed { peer, roots, batch: Batch::Sent { last, at: now } });
@@ -75,7 +82,8 @@ impl CatchUp {
         let now = ctx.now.mono;
         let is_due = |it: &mut Postponed| matches!(it.batch, Batch::Due(due) if due <= now);
         let Some(Postponed { peer, mut roots, .. }) = self.postponed.take_if(is_due) else { return };
-        let leaves = exchange::next_leaves(&replica.store.forest, batch_slots(replica, ctx), &mut roots);
+        let slots = self.sizes.next(peer, &roots, replica, ctx);
+        let leaves = exchange::next_leaves(&replica.store.forest, slots, &mut roots);
         let Some((last, leaves)) = leaves.and_then(|leaves| Some((leaves.last_slot()?, leaves))) else {
             return;
         };
@@ -85,30 +93,25 @@ impl CatchUp {
     }
 }
 
-/// Returns the number of slots in a full batch. The more data a slot holds on average, the smaller the batch.
-pub fn batch_slots(replica: &Replica, ctx: &Context) -> usize {
-    slots_within(
-        replica.store.engine.size(),
-        || replica.store.forest.slots().count(),
-        ctx.config.limits.exchange_slots,
-    )
-}
-
-fn slots_within(stored: u64, slots: impl Fn() -> usize, max: usize) -> usize {
-    match stored > BATCH_SCANNED {
-        true => (BATCH_SCANNED * slots() as u64 / stored).clamp(1, max as u64) as usize,
-        false => max,
-    }
-}
-
-/// Invites the peer to send another batch if the batch ending with slot `last` had many `differing` leaves.
-pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
-    let (slots, max) = (batch_slots(replica, ctx), ctx.config.limits.exchange_slots);
+/// Invites the peer to send another batch if its batch of `size` slots, ending with `last`, had many `differing`
+/// leaves.
+pub fn invite(
+    peer: Sender,
+    (size, last): (usize, Slot),
+    differing: usize,
+    replica: &Replica,
+    ctx: &mut Context,
+) {
+    let (slots, max) = (full_batch(replica, ctx), ctx.config.limits.exchange_slots);
     // On average, a round of small batches must examine as many slots as one full batch. Otherwise, slots with writes
     // in flight would crowd out the real differences.
     let is_due = 2 * differing >= slots || slots < max && ctx.rng.below(max as u64) >= slots as u64;
-    if is_due && may_hurry(replica, ctx) {
-        let is_strained = ctx.clients.note_transfer() || is_behind(replica);
+    // The peer may have kept the batch small on purpose. A few hot keys look the same, but must not count as a
+    // transfer, because this node would never learn its usual latency.
+    let is_dense = differing >= DENSE_MIN && 2 * differing >= size;
+    if (is_due || is_dense) && may_hurry(replica, ctx) {
+        let is_slow = if is_due { ctx.clients.note_transfer() } else { ctx.clients.is_strained() };
+        let is_strained = is_slow || is_behind(replica);
         ctx.send(peer.node, Message::exchange(Exchange::Compared { last, is_strained }));
     }
 }
@@ -131,12 +134,6 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
     const TOOK: Duration = Duration::from_millis(10);
-
-    #[test]
-    fn a_batch_shrinks_as_the_slots_grow() {
-        let sizes = [0, 1 << 30, 8 << 30, 1 << 40].map(|stored| slots_within(stored, || 16_384, 64));
-        assert_eq!(sizes, [64, 64, 8, 1]);
-    }
 
     #[test]
     fn an_invitation_from_a_strained_peer_triggers_one_delayed_batch() {

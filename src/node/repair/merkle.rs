@@ -11,7 +11,7 @@ use crate::node::message::Message;
 use crate::node::repair::deliveries::Deliveries;
 use crate::node::repair::large_slots::LargeSlots;
 use crate::node::replica::{Replica, pages};
-use crate::repair::compare::{self, Difference};
+use crate::repair::compare;
 use crate::repair::exchange::{self, Exchange};
 use crate::repair::page::{Listing, Page, Span};
 use crate::ring::placement::Placement;
@@ -64,13 +64,14 @@ impl MerkleRepair {
     }
 
     /// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this
-    /// node lacks.
-    pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
-        if let Some(mine) = self.read(core::slice::from_ref(&page.span), replica, ctx).pop() {
-            let Difference { send: wanted, messages } = compare::compare(page, mine);
-            self.deliveries.add(with, wanted, replica, ctx);
-            messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
-        }
+    /// node lacks. Returns the number of these repairs.
+    pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) -> usize {
+        let Some(mine) = self.read(core::slice::from_ref(&page.span), replica, ctx).pop() else { return 0 };
+        let difference = compare::compare(page, mine);
+        let repairs = difference.repairs();
+        self.deliveries.add(with, difference.send, replica, ctx);
+        difference.messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
+        repairs
     }
 
     /// Lists the keys of leaves in one slot. If the slot cannot be read, returns no listings rather than empty ones, so

@@ -19,6 +19,7 @@
 //! not part of this module; the coordinator of each read performs it.
 
 pub mod agreement;
+pub mod batch_sizes;
 pub mod catch_up;
 pub mod comparison;
 pub mod damage_age;
@@ -125,7 +126,7 @@ impl Repair {
     /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is
     /// worse than stale data.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        self.catch_up.throttle.adapt();
+        self.catch_up.round(ctx);
         // A node with a full disk cannot sync but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
@@ -195,14 +196,18 @@ impl Repair {
         let Some(placement) = ctx.placement else { return };
         let (from, me, layout) = (sender.node, ctx.me(), placement.id().number());
         let shared = placement.shared(from, me);
-        let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.last_slot());
+        let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.batch());
         let compares = self.compares_trees(replica, ctx) && !self.merkle.deliveries.is_behind(from);
         if exchange.needs_trees() && !compares || is_opening && self.is_lagging {
             return;
         }
         // Only a list of slots is answered with a batch.
-        let slots_max =
-            if matches!(exchange, Exchange::Slots(_)) { catch_up::batch_slots(replica, ctx) } else { 0 };
+        let slots_max = match &exchange {
+            Exchange::Slots(roots) if exchange.is_valid() => {
+                self.catch_up.sizes.next(from, roots, replica, ctx)
+            }
+            _ => 0,
+        };
         let response =
             exchange::respond(&replica.store.forest, layout, &shared, slots_max, ctx.rng, exchange);
         // A peer with a different layout gets no reply: gossip must first bring both nodes to the newer layout.
@@ -221,8 +226,8 @@ impl Repair {
             (messages.first().and_then(Exchange::last_slot), actions.iter().map(Action::leaves).sum());
         messages.into_iter().for_each(|message| ctx.send(from, Message::tagged(tag, message)));
         actions.into_iter().for_each(|action| self.act((sender, tag), action, sent, &shared, replica, ctx));
-        if let Some(last) = received {
-            catch_up::invite(sender, last, work, replica, ctx);
+        if let Some(batch) = received {
+            catch_up::invite(sender, batch, work, replica, ctx);
         }
     }
 
@@ -239,7 +244,9 @@ impl Repair {
         let from = sender.node;
         match action {
             Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
-            Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
+            Action::Compare(page) => {
+                self.catch_up.sizes.note_repairs(from, self.merkle.compare(from, page, replica, ctx));
+            }
             Action::Send { keys, .. } => self.merkle.deliveries.add(from, keys, replica, ctx),
             Action::Gather(part) => {
                 if let Some(page) = self.refetched(from, part, shared, replica, ctx) {

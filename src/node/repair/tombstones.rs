@@ -48,7 +48,7 @@ use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, promises};
 use crate::node::timer::Timer;
 use crate::ring::placement::Placement;
-use crate::storage::{OnDamage, Position};
+use crate::storage::Position;
 
 /// How long a sweep may wait before the node warns about it.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
@@ -174,7 +174,12 @@ impl Sweep {
         if !has_ended || replica.store.is_all_swept {
             return None;
         }
-        let is_empty = deleted(None, 1, replica, ctx).is_empty();
+        let (keys, rest) = deleted(replica.store.unswept_from.clone(), 1, replica, ctx);
+        if let Some(rest) = rest {
+            replica.store.unswept_from = rest;
+            return None;
+        }
+        let is_empty = keys.is_empty();
         replica.store.is_all_swept = is_empty && !replica.store.engine.is_damaged();
         (!is_empty).then_some(series + 1)
     }
@@ -342,7 +347,8 @@ impl Sweep {
         let can_remove = self.can_remove(ctx);
         let Some(from) = self.next.take_if(|_| can_remove) else { return };
         let (max, mut done, before) = (ctx.config.limits.tombstones_swept, 0, replica.store.appended());
-        for key in &deleted(Some(from), max, replica, ctx) {
+        let (keys, mut rest) = deleted(from, max, replica, ctx);
+        for key in &keys {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
             done += weight(sweep_key(key, self, replica, ctx).unwrap_or(0));
             self.has_removed |= replica.store.appended() > before;
@@ -350,10 +356,14 @@ impl Sweep {
                 let mut next = Vec::new();
                 keyspace::deleted_key(key, &mut next);
                 next.push(0);
-                self.next = Some(next);
-                let age = ctx.now.mono.since(self.removes_since);
-                return cleanup::resume_later(Timer::Tombstones, age, max, replica, ctx);
+                rest = Some(next);
+                break;
             }
+        }
+        self.next = rest;
+        if self.next.is_some() {
+            let age = ctx.now.mono.since(self.removes_since);
+            cleanup::resume_later(Timer::Tombstones, age, max, replica, ctx);
         }
     }
 }
@@ -406,15 +416,22 @@ fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
 }
 
 /// Returns up to `max` keys from the index of deleted keys, starting at the engine key in `from`.
-fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<Bytes> {
+/// If removed entries cut the scan short, also returns where to resume.
+fn deleted(
+    from: Vec<u8>,
+    max: usize,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> (Vec<Bytes>, Option<Vec<u8>>) {
     let ((first, to), mut keys) = (keyspace::deleted_range(), Vec::new());
-    let from = from.unwrap_or_default().max(first);
-    let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
+    let from = from.max(first);
+    let skipped_max = ctx.config.limits.removed_skipped;
+    let scanned = replica.store.scan_index(&from, &to, skipped_max, ctx.disk, |engine_key| {
         keys.extend(keyspace::parse_deleted_key(engine_key).map(Bytes::new));
         keys.len() < max
     });
     ctx.out.facts.extend(scanned.is_err().then_some(Fact::DamageRefused));
-    keys
+    (keys, scanned.ok().flatten())
 }
 
 /// Removes a key's tombstone if every replica has all writes to the key and none of those writes is recent, or else

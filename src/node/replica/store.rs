@@ -50,6 +50,8 @@ pub struct Store {
     pub(in crate::node) expires_from: WallTime,
     /// Whether the index of deleted keys is known to be empty, which saves a scan for the same reason.
     pub(in crate::node) is_all_swept: bool,
+    /// The index of deleted keys has no entries before this engine key.
+    pub(in crate::node) unswept_from: Vec<u8>,
     pub(in crate::node) floor: Floor,
     pub(in crate::node) fence: FenceState,
     /// The most recently read [promise records](crate::node::replica::promises).
@@ -239,6 +241,7 @@ impl Store {
             awaits_recount: false,
             expires_from: WallTime(0),
             is_all_swept: false,
+            unswept_from: Vec::new(),
             floor,
             fence: FenceState::default(),
             promises: Recent::default(),
@@ -417,7 +420,12 @@ impl Store {
     pub fn index_for_sweep(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.is_all_swept = false;
         let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
-        self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
+        self.with_key(index_key, |store, index_key| {
+            if index_key < store.unswept_from.as_slice() {
+                store.unswept_from = index_key.to_vec();
+            }
+            store.engine.put(index_key, Some(&[]), disk)
+        })?;
         Ok(())
     }
 
@@ -549,6 +557,28 @@ impl Store {
         Ok((bytes.len(), self.engine.put(engine_key, Some(bytes), disk)?))
     }
 
+    /// Calls `each` on the keys in a range until it returns false. Millions of removed entries may await compaction, so
+    /// the scan also stops once it has skipped many of them. In that case, returns the engine key at which to resume.
+    pub fn scan_index(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        skipped_max: usize,
+        disk: &mut dyn Disk,
+        mut each: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, ReadError> {
+        let (mut skipped, mut rest) = (0, None);
+        self.engine.visit_entries(from, to, disk, &mut |key, value| {
+            if value.is_some() {
+                return each(key);
+            }
+            skipped += 1;
+            rest = (skipped > skipped_max).then(|| key.to_vec());
+            rest.is_none()
+        })?;
+        Ok(rest)
+    }
+
     /// Calls `each` on every entry in a range, in key order, until `each` returns false.
     pub fn scan_with(
         &mut self,
@@ -594,6 +624,23 @@ mod tests {
     use crate::causal::dot::Actor;
     use crate::causal::siblings::Siblings;
     use crate::node::testing::Bench;
+
+    #[test]
+    fn an_index_scan_pauses_among_removed_entries_and_misses_no_key() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        for number in 0..10 {
+            let value = [3, 9].contains(&number).then_some(&[][..]);
+            replica.store.engine.put(&[200, number], value, &mut disk).expect("writable");
+        }
+        let (mut next, mut steps) = (Some(alloc::vec![200]), alloc::vec![]);
+        while let Some(from) = next {
+            let mut found = None;
+            let each = |key: &[u8]| found.replace(key[1]).is_none();
+            next = replica.store.scan_index(&from, &[201], 3, &mut disk, each).expect("readable");
+            steps.push(found);
+        }
+        assert_eq!(steps, [Some(3), None, Some(9)]);
+    }
 
     #[test]
     fn a_reclamation_depends_on_the_size_of_the_deleted_values_and_not_on_their_number() {

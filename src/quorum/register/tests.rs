@@ -141,7 +141,7 @@ impl Run {
 
     fn ask(&mut self, at: usize, phase: Phase) {
         self.questions += 1;
-        let poll = self.poll(self.proposers[at].layouts);
+        let mut poll = self.poll(self.proposers[at].layouts);
         let proposer = &mut self.proposers[at];
         let (layouts, question) = (proposer.layouts, self.questions);
         if matches!(phase, Phase::Promise) {
@@ -159,6 +159,9 @@ impl Run {
             Phase::Promise => RegisterAsk::Promise(open.ballot),
             Phase::Accept(state) => RegisterAsk::Accept(state.clone()),
         };
+        if let (Phase::Look, Phase::Accept(state)) = (&open.phase, &phase) {
+            poll.inherit_votes(&open.poll, state);
+        }
         (open.question, open.phase, open.poll) = (question, phase, poll);
         for node in open.poll.waits_for() {
             let ask = ask.clone();

@@ -108,6 +108,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "members": members,
         "slots_short": status.slots_short,
         "hints": status.hints,
+        "hints_full": look.is_full_of_hints(),
         "rebuilding": status.rebuilding,
         "damaged_tables": status.damaged_tables,
         "pending": look.has_plan(),

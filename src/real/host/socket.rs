@@ -44,6 +44,10 @@ impl fmt::Display for ListenError {
     }
 }
 
+/// The number of connections that may wait to be accepted. When a node fails, its clients all reconnect at once, and
+/// each one that finds the queue full loses a second.
+const BACKLOG: i32 = 1_024;
+
 /// A listening socket.
 #[derive(Debug)]
 pub struct Listener(TcpListener);
@@ -51,7 +55,10 @@ pub struct Listener(TcpListener);
 impl Listener {
     /// Opens a port. `what` describes its purpose in error messages. Port 0 selects any free port.
     pub async fn open(what: &'static str, address: SocketAddr) -> Result<Listener, ListenError> {
-        let listener = TcpListener::bind(address).await;
+        // A second `listen` call only changes the length of the queue.
+        let listener = TcpListener::bind(address)
+            .await
+            .and_then(|listener| SockRef::from(&listener).listen(BACKLOG).map(|()| listener));
         listener.map(Listener).map_err(|error| ListenError { what, address, error })
     }
 

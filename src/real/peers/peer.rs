@@ -54,9 +54,20 @@ pub struct Peers {
 struct Connections {
     open: BTreeSet<(NodeId, u64)>,
     count: u64,
+    /// When a failed connection was last logged.
+    logged: Option<Instant>,
 }
 
 impl Connections {
+    /// Returns whether to log a failed connection. Anyone can cause one, and must not be able to flood the log.
+    fn may_log(&mut self, now: Instant) -> bool {
+        let is_due = self.logged.is_none_or(|at| now >= at + Duration::from_secs(1));
+        if is_due {
+            self.logged = Some(now);
+        }
+        is_due
+    }
+
     fn add(&mut self, node: NodeId) -> (NodeId, u64) {
         self.count += 1;
         self.open.insert((node, self.count));
@@ -86,14 +97,14 @@ impl Serve for Peers {
         tokio::select! {
             received = serving => {
                 match received {
+                    Ok(()) => {}
+                    // A peer gives no notice when it stops, so TLS reports an unexpected EOF.
+                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+                    Err(_) if !self.connections().may_log(Instant::now()) => {}
                     Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                         warn!(?from, "closed a peer connection: {error}");
                     }
-                    // A peer gives no notice when it stops, so TLS reports an unexpected EOF.
-                    Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                        info!(?from, "closed a peer connection: {error}");
-                    }
-                    _ => {}
+                    Err(error) => info!(?from, "closed a peer connection: {error}"),
                 }
             }
             _ = stop.wait_for(|&stop| stop) => {}

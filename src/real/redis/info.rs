@@ -93,12 +93,14 @@ fn stats(server: &Server) -> String {
     let traffic = &server.traffic;
     format!(
         "total_connections_received:{}\r\ntotal_commands_processed:{}\r\ninstantaneous_ops_per_sec:{}\r\n\
-         total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\nevicted_keys:0\r\n",
+         total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\nevicted_keys:0\r\n\
+         acl_access_denied_auth:{}\r\n",
         server.roll.total(),
         traffic.commands.get(),
         traffic.rate(),
         traffic.received.get(),
         traffic.sent.get(),
-        traffic.refused.get()
+        traffic.refused.get(),
+        server.users.denied.get()
     )
 }

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::base::bytes::Bytes;
+use crate::real::redis::traffic::Count;
 use crate::real::redis::word::quoted;
 
 /// The username assumed when a client sends only a password.
@@ -105,6 +106,8 @@ impl fmt::Debug for Login {
 pub struct Users {
     all: Arc<[Arc<User>]>,
     newcomer: Arc<User>,
+    /// The number of failed logins.
+    pub denied: Arc<Count>,
 }
 
 impl Default for Users {
@@ -117,7 +120,11 @@ impl From<Vec<User>> for Users {
     fn from(users: Vec<User>) -> Users {
         let right = if users.is_empty() { Right::Admin } else { Right::Greet };
         let newcomer = User { name: DEFAULT.to_owned(), right, prefixes: Vec::new(), hash: [0; 32] };
-        Users { all: users.into_iter().map(Arc::new).collect(), newcomer: newcomer.into() }
+        Users {
+            all: users.into_iter().map(Arc::new).collect(),
+            newcomer: newcomer.into(),
+            denied: Arc::default(),
+        }
     }
 }
 
@@ -143,9 +150,10 @@ impl Users {
         let user = self.all.iter().find(|user| user.name.as_bytes() == &*login.name);
         let expected = user.map_or(&self.newcomer.hash, |user| &user.hash);
         let is_right = bool::from(expected.ct_eq(&hash(&login.password)));
-        user.filter(|_| is_right)
-            .cloned()
-            .ok_or_else(|| "WRONGPASS invalid username-password pair or user is disabled.".to_owned())
+        user.filter(|_| is_right).cloned().ok_or_else(|| {
+            self.denied.add(1);
+            "WRONGPASS invalid username-password pair or user is disabled.".to_owned()
+        })
     }
 
     /// Returns one line per user, as `ACL LIST` does.
@@ -185,6 +193,7 @@ mod tests {
             let error = find(name, password).expect_err("the login must fail");
             assert!(error.starts_with("WRONGPASS "), "{error}");
         }
+        assert_eq!(users.denied.get(), 4);
         assert_eq!(users.newcomer().refusal("GET"), "NOAUTH Authentication required.");
         assert_eq!(users.lines()[1], "user reader on ~* &* +@read");
         let login = Login { name: DEFAULT.into(), password: "any".into() };

@@ -182,6 +182,10 @@ fn status(reply: &Value) -> String {
         let _infallible =
             writeln!(out, "writes held on this node for {}: {}", text(&member["node"]), member["hints"]);
     }
+    if reply["hints_full"] == true {
+        out += "WARNING: this node has no room to hold more writes for other nodes: bring back or remove the \
+                missing members,\nor raise `limits.hints_bytes_max`\n";
+    }
     if members
         .iter()
         .any(|member| member["old_data"] == true && member["slots"].is_null() && member["join"] != "spare")

@@ -88,6 +88,10 @@ pub trait Inspect {
         self.node().look().keeps_hint(key)
     }
 
+    fn hint_targets(&self, key: &[u8]) -> Vec<NodeId> {
+        self.node().look().hint_targets(key)
+    }
+
     /// Returns whether this node believes that its latest data for a key is durable.
     fn is_durable(&self, key: &[u8]) -> bool {
         self.node().look().is_durable(key)

@@ -123,6 +123,8 @@ impl Promise {
         if hints > 0 && scenario.changes_layout() {
             // The coordinator may have other layouts than the node that the client contacted.
             let nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
+            // A stand-in may have acknowledged a hint for a replica that has since been retired.
+            hinted.extend(nodes.clone().flat_map(|node| node.hint_targets(&operation.key)));
             hinted.extend(nodes.flat_map(|node| node.replicas(&operation.key)));
             hinted.sort();
             hinted.dedup();

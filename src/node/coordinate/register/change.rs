@@ -29,11 +29,15 @@ pub fn apply(
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Outcome {
-    if value(state).is_some() && state.until().is_some_and(|until| until <= ctx.now.wall) {
-        ctx.fact(Fact::ExpiredDeleted);
+    if has_expired(state, ctx.now.wall) {
         assign(state, None, None, None, 0, numbering, ctx);
     }
     change(state, request, numbering, ctx).unwrap_or_else(Outcome::Rejected)
+}
+
+/// Returns whether `state` holds a value whose lifetime has ended.
+pub fn has_expired(state: &Siblings, now: WallTime) -> bool {
+    state.until().is_some_and(|until| until <= now) && value(state).is_some()
 }
 
 fn change(

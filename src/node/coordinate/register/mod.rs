@@ -172,6 +172,7 @@ impl Registers {
         ctx: &mut Context,
     ) -> Option<Siblings> {
         let round = self.rounds.get_mut(key)?;
+        round.deletes_expired = change::has_expired(base, ctx.now.wall);
         let mut state = base.clone();
         round.outcomes.clear();
         for &op in &round.tasks {
@@ -388,6 +389,7 @@ impl Registers {
     /// Sends a round's outcomes and starts the next round if tasks are waiting.
     fn finish(&mut self, key: &Bytes, replicas: u8, replica: &mut Replica, ctx: &mut Context) {
         let Some(mut round) = self.close(key, ctx) else { return };
+        ctx.out.facts.extend(round.deletes_expired.then_some(Fact::ExpiredDeleted));
         let me = ctx.me();
         for node in round.poll.waits_for().into_iter().filter(|&node| node != me) {
             round.pace(ctx.responses).note_straggler(node, round.question, round.asked);

@@ -63,6 +63,8 @@ pub struct Round {
     /// The outcomes to report if the tasks change nothing or if the chosen state already includes their changes. A new
     /// proposal carries its own outcomes.
     pub outcomes: Vec<(OpId, Outcome)>,
+    /// Whether the tasks were last applied to an expired value. A round may apply its tasks several times.
+    pub deletes_expired: bool,
     /// The number of times other proposers have outbid the round.
     pub disturbed: u32,
     /// The highest ballot that has outbid the round.
@@ -102,6 +104,7 @@ impl Round {
             ballot: RegisterBallot::default(),
             proposed: Vec::new(),
             outcomes: Vec::new(),
+            deletes_expired: false,
             disturbed: 0,
             outbid: RegisterBallot::default(),
         }

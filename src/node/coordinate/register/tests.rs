@@ -120,6 +120,45 @@ fn a_change_does_not_reuse_the_ballot_of_a_read() {
     assert!(proposer.asked().1.ballot() > deleted.ballot());
 }
 
+/// The read is applied twice: to the state that it finds, and to the state that comes with the promises.
+#[test]
+fn an_expired_value_is_counted_once() {
+    let mut proposer = Proposer::new();
+    let expiry = Expiry::At(proposer.bench.now.wall);
+    proposer.begin(1, Command::Put { value: Bytes::from("7"), context: None, expiry });
+    let (op, state) = proposer.promise(&Arc::default());
+    proposer.accept(op);
+    proposer.begin(2, Command::Get { context: None });
+    let (op, _) = proposer.asked();
+    let holds = RegisterAnswer::Holds { state: state.clone(), is_vote: true };
+    (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
+    let (op, _) = proposer.promise(&state);
+    proposer.accept(op);
+    assert_eq!(proposer.bench.out.facts.iter().filter(|&&fact| fact == Fact::ExpiredDeleted).count(), 1);
+}
+
+/// Node 3 has the newest state. A vote for that state counts towards the majority, but a mere copy does not.
+#[test]
+fn a_read_does_not_ask_again_for_a_vote_that_it_has_seen() {
+    for is_vote in [true, false] {
+        let mut proposer = Proposer::new();
+        proposer.add(1);
+        let (op, oldest) = proposer.promise(&Arc::default());
+        proposer.accept(op);
+        assert_eq!(proposer.results(), [1]);
+        let newer = changed(&oldest, 2, "2");
+        let newest = changed(&newer, 3, "3");
+        proposer.begin(2, Command::Get { context: None });
+        let (op, _) = proposer.asked();
+        for (node, state, is_vote) in [(1, oldest, true), (2, newer, true), (3, newest, is_vote)] {
+            proposer.answer(op, node, RegisterAnswer::Holds { state, is_vote });
+        }
+        let (op, _) = proposer.proposed();
+        proposer.answer(op, 1, RegisterAnswer::Accepted);
+        assert_eq!(proposer.outcomes().len(), usize::from(is_vote));
+    }
+}
+
 /// If the second reply contained the current value, two clients would receive the same number.
 #[test]
 fn a_retried_request_gets_the_result_of_its_first_attempt() {

@@ -34,9 +34,13 @@ use crate::quorum::need::{Demand, Knob, Mask, Replicas, Shortfall, shortfall};
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
-/// A write that is waiting for answers from the other replicas.
+/// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
+const PARKED_SHARE: u64 = 4;
+
+/// A write that is waiting for answers from the other replicas, or is parked.
 #[derive(Clone, Debug, Hash)]
 pub struct Question {
+    pub op: OpId,
     pub asker: Asker,
     pub request: Request,
     pub consistency: Consistency,
@@ -53,6 +57,7 @@ pub struct Question {
     floor: u32,
     /// The progress of a query that only needs to catch up.
     quorum: Option<Quorum>,
+    pub is_parked: bool,
 }
 
 /// The replicas whose copies this node has merged, including itself, and the condition that they must meet.
@@ -75,10 +80,10 @@ pub enum Learned {
     /// How certain this node now is of its own earlier writes to the key, and the series below which all writes to
     /// the key are known to have been deleted.
     Own(Certainty, u32),
-    /// The key's replicas have changed, so the write has to start over.
+    /// The key's replicas have changed or the write was parked, so it has to start over.
     Moved,
-    /// This node has caught up as far as the request requires.
-    Latest,
+    /// This node has caught up as far as the request requires, by means of this query.
+    Latest(OpId),
     /// Too few replicas have answered for a strict request.
     TooLittle(Rejection),
 }
@@ -127,13 +132,44 @@ pub fn must_catch_up(
 }
 
 impl Question {
+    /// Starts the timers of a write that waits for no node yet.
+    fn begin(
+        asker: Asker,
+        route: &Route,
+        request: &Request,
+        consistency: &Consistency,
+        patience: Duration,
+        ctx: &mut Context,
+    ) -> Question {
+        let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
+        let op = ctx.begin_op(deadline);
+        Question {
+            op,
+            asker,
+            request: request.clone(),
+            consistency: *consistency,
+            zone: route.zone.clone(),
+            started,
+            deadline,
+            late: ctx.wait(op, patience),
+            waits_for: Vec::new(),
+            is_complete: false,
+            floor: 0,
+            quorum: None,
+            is_parked: false,
+        }
+    }
+
     fn learned(&self) -> Learned {
+        if self.is_parked {
+            return Learned::Moved;
+        }
         let Some(quorum) = &self.quorum else {
             let is_certain = self.is_complete && self.waits_for.is_empty();
             return Learned::Own(if is_certain { Certainty::Asked } else { Certainty::Alone }, self.floor);
         };
         match quorum.shortfall().filter(|_| !self.consistency.sloppy) {
-            None => Learned::Latest,
+            None => Learned::Latest(self.op),
             Some(short) if self.waits_for.is_empty() => Learned::TooLittle(Rejection::unavailable(short)),
             Some(Shortfall { knob, have, needed }) => {
                 Learned::TooLittle(Rejection::Timeout { knob, answers: have, needed })
@@ -185,7 +221,7 @@ impl Questions {
         consistency: &Consistency,
         quorum: Option<Quorum>,
         ctx: &mut Context,
-    ) {
+    ) -> OpId {
         let replicas = route.placement.replicas(route.slot).iter().copied();
         let is_complete = replicas.clone().all(|node| ctx.responds(node));
         let is_strict = quorum.is_some() && !consistency.sloppy;
@@ -195,28 +231,43 @@ impl Questions {
         waits_for.retain(|&node| {
             node != ctx.me() && (is_strict || ctx.responds(node) || is_alone && ctx.usable(node))
         });
-        let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
-        let op = ctx.begin_op(deadline);
-        let late = ctx.wait(op, ctx.patience(route.slot, ctx.responses.read_patience()));
+        let patience = ctx.patience(route.slot, ctx.responses.read_patience());
+        let question = Question::begin(asker, route, request, consistency, patience, ctx);
+        let op = question.op;
         ctx.fact(if quorum.is_some() { Fact::CaughtUp } else { Fact::OwnWritesAsked });
         for &node in &waits_for {
             ctx.send(node, Message::Fetch { op, key: request.key.clone(), digest: false });
         }
-        let (request, consistency, zone) = (request.clone(), *consistency, route.zone.clone());
-        let question = Question {
-            asker,
-            request,
-            consistency,
-            zone,
-            started,
-            deadline,
-            late,
-            waits_for,
-            is_complete,
-            floor: 0,
-            quorum,
-        };
-        self.0.insert(op, question);
+        self.0.insert(op, Question { waits_for, is_complete, quorum, ..question });
+        op
+    }
+
+    /// Makes an edit wait for its [group](super::group), as a query that asks no node.
+    pub fn park(
+        &mut self,
+        asker: Asker,
+        route: &Route,
+        request: &Request,
+        consistency: &Consistency,
+        ctx: &mut Context,
+    ) -> OpId {
+        let patience = consistency.timeout.divided(PARKED_SHARE);
+        let question = Question::begin(asker, route, request, consistency, patience, ctx);
+        let op = question.op;
+        self.0.insert(op, Question { is_parked: true, ..question });
+        op
+    }
+
+    /// Lets a parked edit proceed after `delay`.
+    pub fn wake(&mut self, op: OpId, delay: Duration, ctx: &mut Context) {
+        if let Some(question) = self.0.get_mut(&op) {
+            ctx.end_wait(op, question.late);
+            question.late = ctx.wait(op, delay);
+        }
+    }
+
+    pub fn get(&self, op: OpId) -> Option<&Question> {
+        self.0.get(&op)
     }
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
@@ -313,7 +364,7 @@ impl Questions {
         self.end(op, ctx)
     }
 
-    fn end(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
+    pub fn end(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
         let question = self.0.remove(&op)?;
         ctx.end_op(op, question.deadline);
         ctx.end_wait(op, question.late);

@@ -50,7 +50,8 @@ impl HintBudget {
 
     /// Restores the budget once the hints have been delivered.
     pub fn refill(&mut self, ctx: &Context) {
-        if !self.targets.iter().any(|&target| ctx.view.keepers().has_any_for(target)) {
+        let has_hints = |&target: &NodeId| ctx.view.keepers().has_any_for(target);
+        if !self.targets.is_empty() && !self.targets.iter().any(has_hints) {
             *self = HintBudget::default();
         }
     }
@@ -69,6 +70,7 @@ mod tests {
             charges.map(|(key, size)| budget.charge(key, size, 100)),
             [true, true, false, true, false, true]
         );
+        budget.targets.insert(NodeId(2));
         Bench::new(3).act(|_, ctx| budget.refill(ctx));
         assert!(budget.charge(3, 100, 100));
     }

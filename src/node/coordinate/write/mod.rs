@@ -15,6 +15,7 @@
 //! acknowledged when the write began, so it remains a sibling.
 
 pub mod ask;
+pub mod group;
 mod hint_budget;
 pub mod number;
 pub mod state;
@@ -28,7 +29,7 @@ use crate::base::id::{ClusterId, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted_queue::SortedQueue;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -37,11 +38,12 @@ use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, dead_first, further_stand_in, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
+use crate::node::coordinate::write::group::Groups;
 use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::number::{
-    Numbered, can_catch_up, number_again, number_and_store, number_hints,
+    Numbered, can_catch_up, number_again, number_and_store, number_hints, obstacle,
 };
-use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
+use crate::node::coordinate::write::state::{Rider, Source, WriteKind, WriteOp};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
@@ -58,6 +60,7 @@ pub struct Writes {
     hint_budget: HintBudget,
     open: SortedQueue<OpId, Box<WriteOp>>,
     questions: Questions,
+    groups: Groups,
 }
 
 /// Returns whether this node has to coordinate a write itself even though it is not a replica of the key. This happens
@@ -81,6 +84,13 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
+        if let Some(queue) =
+            self.groups.queue_for(request, consistency, ctx).filter(|_| obstacle(replica).is_none())
+        {
+            ctx.fact(Fact::EditParked);
+            queue.push_back(self.questions.park(asker, route, request, consistency, ctx));
+            return Ok(());
+        }
         self.begin_if_sure(asker, route, request, consistency, None, replica, ctx)
     }
 
@@ -110,16 +120,21 @@ impl Writes {
         let (certainty, swept) = match learned {
             Some(Learned::TooLittle(rejection)) => return Err(rejection),
             Some(Learned::Own(certainty, swept)) => (certainty, swept),
-            Some(Learned::Latest | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
+            Some(Learned::Latest(_) | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
         };
         if learned.is_none()
             && let quorum @ Some(_) = ask::must_catch_up(&request.command, route, consistency, ctx)
-            && can_catch_up(request, replica, ctx)?
+            && let Some(bytes) = can_catch_up(request, replica, ctx)?
         {
-            self.questions.ask(asker, route, request, consistency, quorum, ctx);
+            let op = self.questions.ask(asker, route, request, consistency, quorum, ctx);
+            self.groups.note(op, (request, consistency), bytes, ctx);
             return Ok(());
         }
-        let Some((numbered, position)) = number_and_store(request, route, certainty, swept, replica, ctx)?
+        let followers = self.groups.followers((request, consistency), learned, route, &self.questions, ctx);
+        let (ops, followers): (Vec<OpId>, Vec<&Request>) =
+            followers.iter().map(|it| (it.op, &it.request)).unzip();
+        let Some((mut numbered, position)) =
+            number_and_store(request, &followers, route, certainty, swept, replica, ctx)?
         else {
             if replica.store.engine.is_full() {
                 // This node would be unable to store the other replicas' answers, so there is no point in querying
@@ -138,13 +153,32 @@ impl Writes {
         let record = if is_foreign { Proof::Majority } else { Proof::Either };
         ctx.out.facts.extend((actor.is_spare() && !numbered.again).then_some(Fact::SpareActorUsed));
         let tally = WriteTally::new(replicas, demands, counting(consistency), ctx.me(), record);
+        let (bytes, earlier) = (numbered.siblings.value_bytes(), core::mem::take(&mut numbered.earlier));
         let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, replica, ctx);
+        self.take_along(op, earlier, ops, ctx);
+        self.groups.note(op, (request, consistency), bytes, ctx);
         let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
         replica.reply_when_durable(position, ctx.me(), reply);
         if counting(consistency).least == Ack::InMemory {
             self.on_stored(op, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
         }
         Ok(())
+    }
+
+    /// Hands a new write on to each of the `followers` whose edit it contains. The write ends up with the last edit of
+    /// its group, and the `earlier` ones become its riders.
+    fn take_along(&mut self, op: OpId, earlier: Vec<Numbered>, followers: Vec<OpId>, ctx: &mut Context) {
+        for (Numbered { siblings, dot, seen, result, .. }, next) in earlier.into_iter().zip(followers) {
+            let write = self.open.get_mut(&op).expect("the write has just been opened");
+            let (next, _) = self.questions.end(next, ctx).expect("a follower is parked");
+            let count = match core::mem::replace(&mut write.kind, kind(&next.request.command)) {
+                WriteKind::Count(edit) => Some((edit, siblings)),
+                _ => None,
+            };
+            write.riders.push(Rider { asker: write.asker, dot, seen, result, count });
+            (write.asker, write.id) = (next.asker, next.request.id);
+            ctx.fact(Fact::EditGrouped);
+        }
     }
 
     /// Coordinates a write as a stand-in when none of the key's replicas is responding.
@@ -200,11 +234,13 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<HandedBack> {
-        let Question { asker, mut request, mut consistency, zone, deadline, .. } = question;
+        let Question { op, asker, mut request, mut consistency, zone, deadline, is_parked, .. } = question;
         consistency.timeout = deadline.since(ctx.now.mono);
         let slot = slot_of(&request.key);
         let placement = ctx.placement;
-        let can_coordinate = ctx.is_replica(&request.key) && replica.completeness.is_complete(slot, ctx);
+        let can_coordinate = ctx.is_replica(&request.key)
+            && replica.completeness.is_complete(slot, ctx)
+            && !(is_parked && obstacle(replica).is_some());
         let begun = match placement {
             None => Err(Rejection::Forming),
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
@@ -213,6 +249,7 @@ impl Writes {
             }
             Some(_) if !matches!(asker, Asker::Peer { .. }) && !can_coordinate => {
                 request.options.timeout = Some(consistency.timeout);
+                self.groups.end(op, &request.key, &mut self.questions, ctx);
                 return Some(HandedBack { asker, way: Way::default(), zone, request });
             }
             Some(placement) if !placement.owns(ctx.me(), slot) => Err(Rejection::NO_COORDINATOR),
@@ -225,6 +262,7 @@ impl Writes {
                 self.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx)
             }
         };
+        self.groups.end(op, &request.key, &mut self.questions, ctx);
         if let Err(rejection) = begun {
             answer(asker, Outcome::Rejected(rejection), ctx);
         }
@@ -278,6 +316,7 @@ impl Writes {
             is_held_back: false,
             beside: missed.map(Box::new),
             replied: false,
+            riders: Vec::new(),
         });
         self.send_out(op, write, replica, ctx);
         op
@@ -376,6 +415,7 @@ impl Writes {
                 ctx.end_op(op, write.deadline);
                 let outcome = write.unknown(ctx.identity.cluster);
                 reply(op, &mut write, outcome, ctx);
+                self.groups.end(op, &write.key, &mut self.questions, ctx);
                 continue;
             };
             ctx.end_wait(op, write.late);
@@ -480,6 +520,12 @@ impl Writes {
 
     /// Handles a query that is taking longer than usual. Returns the write if it must be routed again.
     pub fn hurry_query(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) -> Option<HandedBack> {
+        if let Some(edit) = self.questions.get(op)
+            && self.groups.awaits_query(edit, &self.questions, ctx)
+        {
+            self.questions.wake(op, edit.consistency.timeout.divided(16).max(Duration::from_millis(1)), ctx);
+            return None;
+        }
         let ended = self.questions.hurry(op, ctx)?;
         self.resume(ended, replica, ctx)
     }
@@ -524,6 +570,9 @@ impl Writes {
             // The write is stored locally and may still reach other replicas, so its outcome is unknown, regardless of
             // how those replicas respond.
             reply(op, write, write.unknown(ctx.identity.cluster), ctx);
+        }
+        if write.replied {
+            self.groups.end(op, &write.key, &mut self.questions, ctx);
         }
         if !write.is_open()
             && let Some(write) = self.open.remove(&op)
@@ -593,6 +642,7 @@ impl Writes {
         }
         let Some(mut write) = self.open.remove(&op) else { return };
         ctx.fact(Fact::WriteExpired);
+        self.groups.end(op, &write.key, &mut self.questions, ctx);
         if !write.replied {
             ctx.clients.note_timeout();
             let outcome = write.unknown(ctx.identity.cluster);
@@ -609,7 +659,12 @@ impl Writes {
     /// Abandons all writes on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self, cluster: ClusterId) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, write)| !write.replied);
-        let open = open.map(move |(op, write)| (op, write.asker, write.unknown(cluster)));
+        let open = open.flat_map(move |(op, write)| {
+            let outcome = |rider: &Rider| write.outcome_for(rider, write.unknown(cluster), cluster);
+            let riders = write.riders.iter().map(|rider| (op, rider.asker, outcome(rider)));
+            riders.chain([(op, write.asker, write.unknown(cluster))]).collect::<Vec<_>>()
+        });
+        self.groups = Groups::default();
         let asked = self.questions.abandon();
         open.chain(asked.map(|(op, asker)| (op, asker, Outcome::Rejected(Rejection::Stopping))))
     }
@@ -623,7 +678,7 @@ impl Writes {
     }
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
-        self.open.get(&op).map(|write| Errand::Write(write.asker)).or_else(|| self.questions.errand(op))
+        self.open.get(&op).map(|write| Errand::Write(write.leader())).or_else(|| self.questions.errand(op))
     }
 
     pub fn len(&self) -> usize {
@@ -637,6 +692,7 @@ impl Writes {
     /// Checks the invariants that hold between steps. Only the oldest write is checked: a leaked write soon becomes the
     /// oldest, so the check still catches it.
     pub fn invariants(&self) -> Result<(), Broken> {
+        holds(self.groups.is_empty() || !self.is_empty(), "finished groups are removed")?;
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, write)| write.is_open()), "finished writes are removed")
     }
@@ -660,6 +716,9 @@ fn reply(op: OpId, write: &mut WriteOp, outcome: Outcome, ctx: &mut Context) {
     assert!(!write.replied, "a write must be answered only once");
     write.replied = true;
     ctx.end_wait(op, write.late);
+    for rider in core::mem::take(&mut write.riders) {
+        answer(rider.asker, write.outcome_for(&rider, outcome.clone(), ctx.identity.cluster), ctx);
+    }
     answer(write.asker, outcome, ctx);
 }
 

@@ -2,6 +2,7 @@
 //! to the client.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
@@ -19,6 +20,7 @@ use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
+use crate::node::coordinate::write::ask;
 use crate::node::coordinate::write::state::{Source, WriteOp};
 use crate::node::fact::Fact;
 use crate::node::replica::guest_writes::GuestWrite;
@@ -40,6 +42,8 @@ pub struct Numbered {
     pub result: i64,
     /// Whether the request is a retry of a write that already has a dot and is already stored on this node.
     pub again: bool,
+    /// The earlier edits of the [group](super::group) that ends with this one.
+    pub earlier: Vec<Numbered>,
 }
 
 /// The existing data from which a write's dot is derived.
@@ -62,8 +66,11 @@ impl Basis<'_> {
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
 /// numbered write and the position up to which the log must be durable for the write to survive a crash. Returns `None`
 /// if the node must query the other replicas first. `swept` is the floor that such a query has revealed.
+///
+/// The `followers` are applied on top, until one fails or needs special care. The last write applied is returned.
 pub fn number_and_store(
     request: &Request,
+    followers: &[&Request],
     route: &Route,
     certainty: Certainty,
     swept: u32,
@@ -73,7 +80,10 @@ pub fn number_and_store(
     let &Route { placement, slot, .. } = route;
     let stored = replica.store.read_out(slot, &request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
     let basis = Basis::Data(certainty, placement.replicas(slot));
-    let kept = store(&stored, request, basis, swept, replica, ctx);
+    // A query may predate the followers, so they cannot rely on it.
+    let unasked = if followers.is_empty() { certainty } else { ask::certainty(route, ctx) };
+    let followers = (followers, Basis::Data(unasked, placement.replicas(slot)));
+    let kept = store(&stored, request, followers, basis, swept, replica, ctx);
     replica.store.put_back(stored);
     let is_frozen = replica.store.engine.is_full() || replica.store.engine.is_short_of_space();
     match kept {
@@ -91,6 +101,7 @@ pub fn number_and_store(
 fn store(
     stored: &Stored,
     request: &Request,
+    (followers, unasked): (&[&Request], Basis),
     basis: Basis,
     swept: u32,
     replica: &mut Replica,
@@ -113,7 +124,7 @@ fn store(
             _ => before.raise_floor(swept.min(replica.store.floor_series())),
         }
     }
-    let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
+    let Some(mut numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
         return Ok(None);
     };
     if numbered.again {
@@ -122,6 +133,16 @@ fn store(
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
+    let mut earlier = Vec::new();
+    for follower in followers {
+        match number(&numbered.siblings, unasked, follower, &mut replica.numbering, ctx) {
+            Ok(Some(next)) if !next.again && next.dot.actor == numbered.dot.actor => {
+                earlier.push(core::mem::replace(&mut numbered, next));
+            }
+            _ => break,
+        }
+    }
+    numbered.earlier = earlier;
     replica.store.admit(&numbered.siblings).map_err(|error| refuse(error, ctx))?;
     let saved = replica.store.save(&request.key, previous, &numbered.siblings, ctx.disk);
     let position = saved.map_err(|error| refuse(error, ctx))?;
@@ -132,21 +153,30 @@ fn store(
     Ok(Some((numbered, position)))
 }
 
-/// Returns whether this node can merge other replicas' copies of a key. If it cannot, a delete proceeds without them,
-/// because it may free the space that is missing. Any other write is rejected now, while it can still be passed on.
-pub fn can_catch_up(request: &Request, replica: &mut Replica, ctx: &mut Context) -> Result<bool, Rejection> {
-    let store = &mut replica.store;
-    let error = if store.engine.is_full() || store.engine.is_short_of_space() {
+/// Returns the reason why this node cannot store more data at present, if there is one.
+pub fn obstacle(replica: &mut Replica) -> Option<StoreError> {
+    let engine = &mut replica.store.engine;
+    if engine.is_full() || engine.is_short_of_space() {
         Some(StoreError::Full)
-    } else if store.engine.is_behind() {
-        Some(StoreError::Overloaded)
     } else {
-        store.look_at(&request.key, ctx.disk, |_| ()).err()
-    };
-    match error {
-        Some(StoreError::Full) if matches!(request.command, Command::Delete { .. }) => Ok(false),
-        Some(error) => Err(refuse(error, ctx)),
-        None => Ok(true),
+        engine.is_behind().then_some(StoreError::Overloaded)
+    }
+}
+
+/// Returns a key's size if this node can merge other replicas' copies. If it cannot, a delete proceeds without them,
+/// because it may free the space that is missing. Any other write is rejected now, while it can still be passed on.
+pub fn can_catch_up(
+    request: &Request,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Result<Option<usize>, Rejection> {
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "the method has a fixed lifetime")]
+    let size = obstacle(replica)
+        .map_or_else(|| replica.store.look_at(&request.key, ctx.disk, |held| held.value_bytes()), Err);
+    match size {
+        Err(StoreError::Full) if matches!(request.command, Command::Delete { .. }) => Ok(None),
+        Err(error) => Err(refuse(error, ctx)),
+        Ok(bytes) => Ok(Some(bytes)),
     }
 }
 
@@ -266,7 +296,7 @@ pub fn number_again(
     let mut seen = if first.seen.is_valid() { first.seen.clone() } else { Clock::EMPTY };
     seen.join(&met);
     seen.record_after(&before_clock, dot);
-    Ok(Some((Numbered { siblings, dot, seen, result: 0, again: false }, position)))
+    Ok(Some((Numbered { siblings, dot, seen, result: 0, again: false, earlier: Vec::new() }, position)))
 }
 
 /// Reports a failure of the local store and returns the rejection for the client. The write has had no effect.
@@ -350,7 +380,7 @@ fn number<V: Value>(
         Command::Edit { edits } => Clock::of_run(dot, edits.len()),
         _ => with_write(seen.unwrap_or_else(|| before.clock().clone()), before, dot),
     };
-    Ok(Some(Numbered { siblings, dot, seen, result, again: false }))
+    Ok(Some(Numbered { siblings, dot, seen, result, again: false, earlier: Vec::new() }))
 }
 
 /// Chooses the actor for a write. Returns `None` if the node must query the other replicas first.
@@ -425,7 +455,7 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
-    Numbered { siblings, dot, seen, result, again: true }
+    Numbered { siblings, dot, seen, result, again: true, earlier: Vec::new() }
 }
 
 /// Calls `choose` to pick the actor for a new write to a key, and calls it again if the actor is [retired](is_retired).

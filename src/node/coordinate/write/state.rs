@@ -54,6 +54,18 @@ pub struct WriteOp {
     /// The versions that were already stored on the responding nodes and are not covered by the write.
     pub beside: Option<Box<Siblings>>,
     pub replied: bool,
+    pub riders: Vec<Rider>,
+}
+
+/// An earlier edit in a write's [group](super::group). It succeeds if the write does.
+#[derive(Clone, Debug, Hash)]
+pub struct Rider {
+    pub asker: Asker,
+    pub dot: Dot,
+    pub seen: Clock,
+    pub result: i64,
+    /// For an increment, the edit and the key's siblings directly after it.
+    pub count: Option<(Edit, Siblings)>,
 }
 
 /// The existing data from which a write's dot is derived.
@@ -132,6 +144,28 @@ impl WriteOp {
         };
         let write = Some((self.dot, self.context(cluster)));
         Outcome::Unknown { acks: self.tally.acks(), needed, unmet, write }
+    }
+
+    /// Returns the asker whose request started this write and any query before it.
+    pub fn leader(&self) -> Asker {
+        self.riders.first().map_or(self.asker, |rider| rider.asker)
+    }
+
+    /// Returns a rider's outcome, given that of the write.
+    pub fn outcome_for(&self, rider: &Rider, mut outcome: Outcome, cluster: ClusterId) -> Outcome {
+        let seal = || context::seal_typed(cluster, &self.key, &rider.seen);
+        match &mut outcome {
+            Outcome::Written { dot, context, result, .. } => {
+                (*dot, *context) = (rider.dot, rider.asker.context(seal));
+                *result = match (&rider.count, &self.beside) {
+                    (Some((edit, siblings)), Some(beside)) => siblings.counted_with(beside, rider.dot, edit),
+                    _ => rider.result,
+                };
+            }
+            Outcome::Unknown { write, .. } => *write = Some((rider.dot, seal())),
+            _ => unreachable!("a stored write either succeeds or has an unknown outcome"),
+        }
+        outcome
     }
 
     pub fn written(&self, cluster: ClusterId) -> Outcome {

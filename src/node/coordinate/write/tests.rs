@@ -149,3 +149,37 @@ fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
     let [part] = second.parts() else { panic!("{second:?}") };
     assert!(matches!(&part.content, PartContent::Cleared(all) if all[0].total == 5), "{part:?}");
 }
+
+#[test]
+fn concurrent_edits_of_a_large_key_share_a_write_and_keep_their_own_results() {
+    let (mut bench, mut writes) = (Bench::new(3), Writes::default());
+    let key = bench.key(true);
+    let assign = Edit {
+        field: Some(Bytes::from("large")),
+        update: Update::Assign(Bytes::new(&alloc::vec![0; 1 << 16])),
+    };
+    let count = Edit { field: Some(Bytes::from("count")), update: Update::Count(1) };
+    bench.act(|replica, ctx| {
+        let placement = ctx.placement.expect("the cluster has formed");
+        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+        let command = Command::Edit { edits: [assign, count].into() };
+        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+        for tag in 1..=20 {
+            let asker = Asker::Client(ClientTag(tag));
+            writes.begin(asker, &route, &request, &Consistency::default(), replica, ctx).expect("all are up");
+        }
+        let oldest =
+            writes.groups.queue_for(&request, &Consistency::default(), ctx).expect("edits are parked")[0];
+        assert!(writes.hurry_query(oldest, replica, ctx).is_none());
+        assert_eq!(writes.len(), 5);
+        for op in writes.open.iter().map(|(&op, _)| op).collect::<Vec<_>>() {
+            for &node in placement.replicas(route.slot) {
+                writes.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx);
+            }
+        }
+    });
+    assert_eq!(bench.out.replies.len(), 20);
+    for reply in &bench.out.replies {
+        assert!(matches!(reply.outcome, Outcome::Written { result, .. } if result as u64 == reply.tag.0));
+    }
+}

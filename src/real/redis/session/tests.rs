@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::base::few::Few;
+use crate::base::id::Slot;
+use crate::base::limits::SLOTS;
 use crate::causal::types::part::Holds;
 use crate::node::config::Config;
-use crate::node::listing::Listed;
+use crate::node::listing::{Listed, PAGE_MAX};
 use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request};
 use crate::real::host::inbox::Inbox;
 use crate::real::host::inbox::{self, Event, Outlet};
@@ -176,6 +178,45 @@ async fn a_listing_fails_if_a_disputed_key_cannot_be_read() {
             assert!(output.contains(expected), "{command}{output}");
         }
     }
+}
+
+/// Answers the next listing with `page`. Returns the slot at which the listing starts, and its size limit.
+async fn answer_listing(bench: &mut Bench, page: Listed) -> (Slot, u16) {
+    let Some(Event::List { from, max, ticket }) = bench.outlet.next(Some(Duration::from_secs(60))).await
+    else {
+        panic!("expected a listing")
+    };
+    ticket.answer(Answer::Outcome(Outcome::Listed(page.into())));
+    (from.0, max)
+}
+
+#[tokio::test]
+async fn pipelined_listings_run_one_at_a_time() {
+    let (mut bench, command) = (Bench::new(), b"KEYS *\r\n");
+    assert_eq!(bench.session.feed(&command.repeat(2), 0), command.len());
+    answer_listing(&mut bench, Listed::default()).await;
+    bench.session.answer(bench.answers.recv().await.expect("the command must get a reply"));
+    assert_eq!(bench.output(), "*0\r\n");
+    assert_eq!(bench.session.feed(command, 0), command.len());
+}
+
+#[tokio::test]
+async fn randomkey_skips_tombstones_in_large_pages_and_stops_where_it_began() {
+    let mut bench = Bench::new();
+    let empty_until = |slot| Listed { next: Some((slot, Bytes::default())), ..Listed::default() };
+    let last = Slot(SLOTS - 1);
+    bench.session.feed(b"RANDOMKEY\r\n", 0);
+    let (start, size) = answer_listing(&mut bench, empty_until(last)).await;
+    assert!(size < PAGE_MAX);
+    assert_eq!(answer_listing(&mut bench, Listed::default()).await, (last, PAGE_MAX));
+    if start != Slot(0) {
+        assert_eq!(answer_listing(&mut bench, empty_until(start)).await, (Slot(0), PAGE_MAX));
+    }
+    tokio::select! {
+        Some(answers) = bench.answers.recv() => bench.session.answer(answers),
+        event = bench.outlet.next(None) => panic!("the search went on: {event:?}"),
+    }
+    assert_eq!(bench.output(), "$-1\r\n");
 }
 
 /// Caching libraries read, write and delete thousands of keys in a single command.

@@ -122,6 +122,8 @@ fn takes_effect(it: &Transcript, written: &Siblings, dot: Dot, node: &Subject) -
     let is_applied = match &request.command {
         Command::Put { value, .. } => version.is_some_and(|it| it.value.as_ref() == Some(value)),
         Command::Delete { .. } => version.is_some_and(|it| it.value.is_none()),
+        // A later edit in the same group may have replaced this one.
+        _ if written.clock().highest(dot.actor) > dot.counter => true,
         _ => it.edit().is_none_or(|edit| is_edited(edit, written, dot)),
     };
     if !is_applied {

@@ -172,6 +172,11 @@ pub fn draw_limits(draft: &mut Draft) {
     });
     draft
         .set("limits", "former_millis", |draws| percent(draws, 25).then(|| number(log(draws, 1_000, 5_000))));
+    // Hardly any world has a key that is both large and hot.
+    if percent(&mut draft.stream("limits", "groups", 0), 30) {
+        draft.set("limits", "grouped_bytes", |_| Some(number(0)));
+        draft.set("limits", "edits_in_flight", |_| Some(number(1)));
+    }
     let is_limited = percent(&mut draft.stream("limits", "any", 0), 50);
     for limit in limits::all().filter(|_| is_limited) {
         if draft.get("storage", limit.name).is_none() {
