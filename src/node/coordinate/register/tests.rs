@@ -99,10 +99,8 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
 }
 
-/// The read has to delete an expired value but times out after its proposal has been sent.
-#[test]
-fn a_change_does_not_reuse_the_ballot_of_a_read() {
-    let mut proposer = Proposer::new();
+/// Stores a value that expires at once, and starts a read that finds it. Returns the stored state.
+fn read_expired_value(proposer: &mut Proposer) -> Arc<Siblings> {
     let expiry = Expiry::At(proposer.bench.now.wall);
     proposer.begin(1, Command::Put { value: Bytes::from("7"), context: None, expiry });
     let (op, state) = proposer.promise(&Arc::default());
@@ -112,6 +110,14 @@ fn a_change_does_not_reuse_the_ballot_of_a_read() {
     (1..=2).for_each(|node| {
         proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true });
     });
+    state
+}
+
+/// The read has to delete an expired value but times out after its proposal has been sent.
+#[test]
+fn a_change_does_not_reuse_the_ballot_of_a_read() {
+    let mut proposer = Proposer::new();
+    let state = read_expired_value(&mut proposer);
     let (_, deleted) = proposer.promise(&state);
     let Proposer { bench, registers, .. } = &mut proposer;
     let read = *registers.tasks.keys().next().expect("the read is still open");
@@ -124,14 +130,7 @@ fn a_change_does_not_reuse_the_ballot_of_a_read() {
 #[test]
 fn an_expired_value_is_counted_once() {
     let mut proposer = Proposer::new();
-    let expiry = Expiry::At(proposer.bench.now.wall);
-    proposer.begin(1, Command::Put { value: Bytes::from("7"), context: None, expiry });
-    let (op, state) = proposer.promise(&Arc::default());
-    proposer.accept(op);
-    proposer.begin(2, Command::Get { context: None });
-    let (op, _) = proposer.asked();
-    let holds = RegisterAnswer::Holds { state: state.clone(), is_vote: true };
-    (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
+    let state = read_expired_value(&mut proposer);
     let (op, _) = proposer.promise(&state);
     proposer.accept(op);
     assert_eq!(proposer.bench.out.facts.iter().filter(|&&fact| fact == Fact::ExpiredDeleted).count(), 1);
