@@ -1,5 +1,5 @@
 //! [`Map`]: a hash map that has a fixed seed and cannot be iterated over, so the order of its entries cannot leak into
-//! a message, a file or a hash. Where order matters, use a `BTreeMap`.
+//! a message, a file or a hash. Where order matters, use a `SortedMap`.
 
 use alloc::format;
 use alloc::vec::Vec;

@@ -14,5 +14,6 @@ pub mod name;
 pub mod recent;
 pub mod rng;
 pub mod site;
+pub mod sorted;
 pub mod sorted_queue;
 pub mod time;

@@ -1,11 +1,11 @@
 //! Bounded maps: [`Recent`] keeps the most recently inserted entries, and [`keep_last`] keeps those with the highest
 //! keys.
 
-use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 use core::hash::Hash;
 
 use crate::base::map::Map;
+use crate::base::sorted::SortedMap;
 
 /// A map that evicts old entries. Entries are kept in two generations; when the young generation fills up, it replaces
 /// the old one. Unlike an exact LRU cache, the map needs no recency list, which would cost several cache misses per
@@ -50,7 +50,7 @@ impl<K: Eq + Hash, V> Recent<K, V> {
 }
 
 /// Evicts the entries with the lowest keys until at most `count` remain. Returns the highest evicted key.
-pub fn keep_last<K: Ord, V>(entries: &mut BTreeMap<K, V>, count: usize) -> Option<K> {
+pub fn keep_last<K: Ord, V>(entries: &mut SortedMap<K, V>, count: usize) -> Option<K> {
     let excess = entries.len().saturating_sub(count);
     (0..excess).fold(None, |_, _| entries.pop_first().map(|(key, _)| key))
 }

@@ -1,12 +1,12 @@
 //! [`Site`]: the failure domains of a node.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeSet;
 use core::fmt;
 
 use crate::base::codec::{Malformed, encode_as_bytes};
 use crate::base::id::Zone;
 use crate::base::name::Name;
+use crate::base::sorted::SortedSet;
 
 /// The byte that separates the zone from the host in an encoded site. This byte never occurs in UTF-8, so a build
 /// without host support rejects any site that has a host instead of computing a different placement.
@@ -34,7 +34,7 @@ impl Site {
 
     /// Returns the number of distinct hosts among the given sites.
     pub fn count_hosts<'a>(sites: impl Iterator<Item = &'a Site>) -> usize {
-        let mut named = BTreeSet::new();
+        let mut named = SortedSet::new();
         sites.filter(|site| site.host.is_none() || named.insert(*site)).count()
     }
 

@@ -1,6 +1,5 @@
 //! [`Clock`]: a version vector (Parker et al. 1983). Section 4.4 of the Dynamo paper calls it a vector clock.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
@@ -9,6 +8,7 @@ use crate::base::codec::encode_as_integers;
 use crate::base::few::Few;
 use crate::base::integers::{IntegerReader, IntegerWriter};
 use crate::base::limits::{ACTORS_MAX, ACTORS_MERGED_MAX};
+use crate::base::sorted::SortedSet;
 use crate::causal::dot::{Actor, Dot, last_before};
 
 /// The highest valid counter. A client can forge a context, so even this counter leaves room for the dots of a request.
@@ -222,7 +222,7 @@ impl Clock {
     }
 
     /// Returns all actors that appear in the entries or the cloud, sorted.
-    pub fn actors(&self) -> BTreeSet<Actor> {
+    pub fn actors(&self) -> SortedSet<Actor> {
         self.entries.iter().map(|entry| entry.actor).chain(self.cloud.iter().map(|dot| dot.actor)).collect()
     }
 

@@ -7,7 +7,6 @@
 //! siblings proliferate if clients keep writing with stale contexts.)
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Deref;
 
@@ -17,6 +16,7 @@ use crate::base::codec::{self, Decode, Encode};
 use crate::base::few::Few;
 use crate::base::id::NodeId;
 use crate::base::limits::{SIBLINGS_MERGED_BYTES_MAX, SIBLINGS_MERGED_MAX};
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::{Duration, WallTime};
 use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
@@ -606,25 +606,25 @@ impl Siblings {
         }
         self.versions.retain(|version| stays(version.dot, &other.versions, &other.clock));
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));
-        self.versions.sort_by_key(Version::dot);
+        self.versions.order_by_key(Version::dot);
         let late: Vec<TypedPart> = other.parts.iter().filter(|part| self.has_missed(part)).cloned().collect();
         self.parts.retain(|part| stays(part.dot, &other.parts, &other.clock) || other.has_missed(part));
         self.parts.extend(late);
         self.parts.extend(news(&other.parts, &self.clock).cloned());
-        self.parts.sort_by_key(TypedPart::dot);
+        self.parts.order_by_key(TypedPart::dot);
         self.clock.join(&other.clock);
         self.drop_replaced();
     }
 }
 
-pub(super) fn by_field(parts: impl Iterator<Item = TypedPart>) -> BTreeMap<Option<Bytes>, Vec<TypedPart>> {
-    let mut fields: BTreeMap<_, Vec<_>> = BTreeMap::new();
+pub(super) fn by_field(parts: impl Iterator<Item = TypedPart>) -> SortedMap<Option<Bytes>, Vec<TypedPart>> {
+    let mut fields: SortedMap<_, Vec<_>> = SortedMap::new();
     parts.for_each(|part| fields.entry(part.field.clone()).or_default().push(part));
     fields
 }
 
 fn by_dot<T: Dotted>(all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-    all.map(|one| (one.dot(), one)).collect::<BTreeMap<_, _>>().into_values()
+    all.map(|one| (one.dot(), one)).collect::<SortedMap<_, _>>().into_values()
 }
 
 fn holds<T: Dotted>(all: &[T], dot: Dot) -> bool {

@@ -3,15 +3,15 @@
 //! A cluster that scales with its load meets new nodes every day. If they all stayed in the view, they would slow down
 //! failure detection and eventually leave no room for newcomers. A forgotten node can introduce itself again.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
 /// The silent nodes outside the layouts, each with the time since which it has been both.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Departed(BTreeMap<NodeId, Instant>);
+pub struct Departed(SortedMap<NodeId, Instant>);
 
 impl Departed {
     /// Records which nodes are `absent` now, and returns those that have been absent for `patience` without a break.
@@ -22,7 +22,7 @@ impl Departed {
         now: Instant,
     ) -> Vec<NodeId> {
         self.0 = absent.map(|node| (node, self.0.get(&node).copied().unwrap_or(now))).collect();
-        self.0.extract_if(.., |_, since| now.since(*since) >= patience).map(|(node, _)| node).collect()
+        self.0.remove_if(|_, since| now.since(*since) >= patience)
     }
 }
 

@@ -12,9 +12,8 @@
 //! several observers. A peer can also forge a higher heartbeat or generation for another member, and other nodes will
 //! accept the forgery.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{Generation, NodeId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
 /// The number of distinct observers required to declare a member down.
@@ -39,7 +38,7 @@ struct Voice {
 /// The accusations against a member, at most one per observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Charges {
-    by: BTreeMap<NodeId, Voice>,
+    by: SortedMap<NodeId, Voice>,
 }
 
 impl Charges {

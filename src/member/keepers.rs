@@ -4,10 +4,10 @@
 //! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with
 //! its heartbeat, so a node learns of a member's hints as soon as it sees that the member is back up.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 
 /// The maximum number of targets that a member publishes. A member that keeps hints for more nodes publishes only
 /// [`MANY`].
@@ -17,7 +17,7 @@ pub const MANY: NodeId = NodeId(u64::MAX);
 
 /// A map from each target to the members that keep hints for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Keepers(BTreeMap<NodeId, BTreeSet<NodeId>>);
+pub struct Keepers(SortedMap<NodeId, SortedSet<NodeId>>);
 
 /// Returns the list to publish for a member that keeps hints for `targets`.
 pub fn published(targets: Vec<NodeId>) -> Vec<NodeId> {
@@ -51,7 +51,7 @@ impl Keepers {
     }
 
     /// Returns the members that might have hints for any of `targets`.
-    pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
+    pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> SortedSet<NodeId> {
         let known = targets.into_iter().chain([MANY]).filter_map(|target| self.0.get(&target));
         known.flatten().copied().collect()
     }
@@ -89,7 +89,7 @@ mod tests {
         keepers.change(NodeId(9), &[], &targets);
         assert!(keepers.keeps(NodeId(9), NodeId(1)) && !keepers.keeps(NodeId(9), NodeId(3)));
         assert!(!keepers.keeps(NodeId(8), NodeId(1)));
-        assert_eq!((keepers.of(targets), keepers.of([NodeId(3)])), ([NodeId(9)].into(), BTreeSet::new()));
+        assert_eq!((keepers.of(targets), keepers.of([NodeId(3)])), ([NodeId(9)].into(), SortedSet::new()));
         keepers.change(NodeId(9), &targets, &[NodeId(3)]);
         assert!(!keepers.keeps(NodeId(9), NodeId(1)) && keepers.keeps(NodeId(9), NodeId(3)));
         keepers.change(NodeId(9), &[NodeId(3)], &[]);

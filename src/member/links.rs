@@ -3,9 +3,8 @@
 //! Heartbeats travel through third parties, so the failure detector does not notice a fault that affects only one link,
 //! or only one direction of it. The result steers operators and clients; no decision of the core depends on it.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 
 /// The number of consecutive requests without a reply after which a link counts as broken. Even if a tenth of all
 /// frames are lost, so many failures in a row are rare.
@@ -13,7 +12,7 @@ const UNANSWERED_MAX: u8 = 6;
 
 /// For each member, the number of requests for gossip that this node has sent since the member's last reply.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Links(BTreeMap<NodeId, u8>);
+pub struct Links(SortedMap<NodeId, u8>);
 
 impl Links {
     pub fn asked(&mut self, node: NodeId) {

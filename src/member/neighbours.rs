@@ -3,11 +3,11 @@
 //! a ring of hashed IDs. Every node computes the same ring. The watchers' observations spread to the other members as
 //! rumours.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::checksum::mix;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 
 /// The number of members that watch each node. A node can be declared down only if at least two of these members are
 /// up.
@@ -19,7 +19,7 @@ const PLACE_SEED: u64 = 0x7761_7463_6865_7231;
 
 /// The set of all members, in ring order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Ring(BTreeSet<(u64, NodeId)>);
+pub struct Ring(SortedSet<(u64, NodeId)>);
 
 fn place(node: NodeId) -> (u64, NodeId) {
     (mix(PLACE_SEED, node.0), node)

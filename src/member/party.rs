@@ -333,7 +333,7 @@ fn gossip_messages_are_bounded_in_clusters_of_any_size() {
     view.beat(Instant::ZERO + Duration::from_secs(2));
     view.beat(Instant::ZERO + Duration::from_secs(6));
     let mut rng = Stream::new(5, "gossip", 0);
-    let mut told = alloc::collections::BTreeSet::new();
+    let mut told = crate::base::sorted::SortedSet::new();
     for _ in 0..100 {
         let gossip = view.tell(&mut rng, Audience::Neighbour, LayoutId::default());
         assert!(gossip.is_valid() && gossip.others.len() <= NEWS_MAX);

@@ -7,7 +7,6 @@
 //! long time to cover the last few members, so a node explicitly requests the descriptions of any layout members it has
 //! not yet heard of.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,6 +15,7 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::MEMBERS_MAX;
 use crate::base::rng::Stream;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::member::detector::{Charges, ONE_CONVICTS, Sign};
 use crate::member::gossip::{Accusation, Card, Gossip, GossipLimits, News, Standing, WANTED_MAX};
@@ -113,14 +113,14 @@ pub struct ClusterView {
     me: News,
     members: Roster,
     /// The IDs of layout members whose descriptions this node has not yet received.
-    unheard: BTreeSet<NodeId>,
+    unheard: SortedSet<NodeId>,
     /// All other members. The list is reshuffled whenever this node chooses whom to contact.
     deck: Vec<PeerIndex>,
     ring: Ring,
     watched: Vec<NodeId>,
     keepers: Keepers,
-    charges: BTreeMap<NodeId, Charges>,
-    down: BTreeSet<NodeId>,
+    charges: SortedMap<NodeId, Charges>,
+    down: SortedSet<NodeId>,
     rumours: Rumours,
     health: Health,
     /// Whether any message has arrived since the last round.
@@ -161,13 +161,13 @@ impl ClusterView {
         ClusterView {
             me: News { card: me, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() },
             members: Roster::default(),
-            unheard: BTreeSet::new(),
+            unheard: SortedSet::new(),
             deck: Vec::new(),
             ring,
             watched: Vec::new(),
             keepers: Keepers::default(),
-            charges: BTreeMap::new(),
-            down: BTreeSet::new(),
+            charges: SortedMap::new(),
+            down: SortedSet::new(),
             rumours: Rumours::default(),
             health: Health::default(),
             heard: false,

@@ -7,10 +7,9 @@
 //! doubt, the node ignores the write, because coordinating it twice could undo later writes. The outcome of an ignored
 //! write remains unknown. (IPsec rejects replayed packets in the same way: RFC 4303, section 3.4.3.)
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::recent::keep_last;
+use crate::base::sorted::SortedMap;
 use crate::node::request::{Outcome, Rejection};
 use crate::node::wire::Sender;
 
@@ -25,7 +24,7 @@ const RECENT: usize = 1 << 10;
 /// The writes most recently forwarded by each peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Arrivals {
-    peers: BTreeMap<NodeId, BTreeMap<Generation, Received>>,
+    peers: SortedMap<NodeId, SortedMap<Generation, Received>>,
     /// The generation that this process had before it last raised its generation. The record covers that generation
     /// too, and peers keep addressing it until they learn of the new one.
     pub previous: Option<Generation>,
@@ -35,7 +34,7 @@ pub struct Arrivals {
 #[derive(Clone, Debug, Default, Hash)]
 struct Received {
     /// The highest-numbered writes and their outcomes. An outcome is `None` until it is known.
-    latest: BTreeMap<OpId, Option<Outcome>>,
+    latest: SortedMap<OpId, Option<Outcome>>,
     /// The highest operation number evicted from `latest`.
     forgotten: Option<OpId>,
     /// The highest operation number at the last call of [`Arrivals::trim`].
@@ -83,7 +82,7 @@ impl Arrivals {
     /// Evicts the writes that predate the previous call, so that only a busy peer occupies much memory. A sender first
     /// resends a write within a fraction of a second.
     pub fn trim(&mut self) {
-        for received in self.peers.values_mut().flat_map(BTreeMap::values_mut) {
+        for received in self.peers.values_mut().flat_map(SortedMap::values_mut) {
             let since =
                 core::mem::replace(&mut received.trimmed_at, received.latest.keys().next_back().copied());
             let new = received.latest.keys().rev().take_while(|&&op| Some(op) > since).count();
@@ -95,13 +94,13 @@ impl Arrivals {
     pub fn has_open(&self) -> bool {
         self.peers
             .values()
-            .flat_map(BTreeMap::values)
+            .flat_map(SortedMap::values)
             .any(|received| received.latest.values().any(Option::is_none))
     }
 
     /// Records the outcome of a forwarded write.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
-        let mut generations = self.peers.get_mut(&node).into_iter().flat_map(BTreeMap::values_mut).rev();
+        let mut generations = self.peers.get_mut(&node).into_iter().flat_map(SortedMap::values_mut).rev();
         if let Some(slot) = generations.find_map(|received| received.latest.get_mut(&op)) {
             *slot = Some(match outcome {
                 Outcome::Swapped { old, .. } if old.len() > VALUE_REMEMBERED_MAX => {

@@ -199,7 +199,7 @@ impl Config {
 mod tests {
     use super::*;
     use crate::base::id::{Address, ClusterId};
-    use alloc::collections::BTreeSet;
+    use crate::base::sorted::SortedSet;
 
     fn config() -> Config {
         Config::new(ClusterId(1), Address("n1".into()))
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn every_limit_has_a_unique_name_and_a_default_within_its_range() {
-        let names: BTreeSet<&str> = limits::all().map(|limit| limit.name).collect();
+        let names: SortedSet<&str> = limits::all().map(|limit| limit.name).collect();
         assert_eq!(names.len(), limits::all().count());
         for limit in limits::all() {
             assert!(limit.allows(limit.default) && !limit.about.is_empty(), "{limit:?}");

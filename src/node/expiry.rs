@@ -15,11 +15,11 @@
 mod backlog;
 mod steady_clock;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::cleanup;
 use crate::node::consistency::Word;
@@ -52,7 +52,7 @@ type IndexEntry = (WallTime, Bytes);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiredKeys {
     /// The keys that are being read or deleted.
-    open: BTreeMap<OpId, ExpiryStep>,
+    open: SortedMap<OpId, ExpiryStep>,
     pass: Option<ExpiryPass>,
     backlog: ExpiryBacklog,
     clock: SteadyClock,

@@ -3,7 +3,6 @@
 //! nothing has been added to the hint in the meantime.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -11,6 +10,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::Broken;
 use crate::base::limits::PerReplica;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
@@ -41,10 +41,10 @@ pub struct Hints {
     index: HintIndex,
     /// Whether damage may have kept some hints out of the index.
     is_partial: bool,
-    handoffs: BTreeMap<OpId, Handoff>,
-    allowances: BTreeMap<NodeId, Allowance>,
+    handoffs: SortedMap<OpId, Handoff>,
+    allowances: SortedMap<NodeId, Allowance>,
     /// How long the latest hand-off to each target took, or how long it was given before it timed out.
-    durations: BTreeMap<NodeId, Duration>,
+    durations: SortedMap<NodeId, Duration>,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
     swept: Option<(u32, u64)>,
 }
@@ -72,9 +72,9 @@ impl Hints {
         Ok(Hints {
             index,
             is_partial: affects_hints(&store.engine.suspects(disk)),
-            handoffs: BTreeMap::new(),
-            allowances: BTreeMap::new(),
-            durations: BTreeMap::new(),
+            handoffs: SortedMap::new(),
+            allowances: SortedMap::new(),
+            durations: SortedMap::new(),
             swept: None,
         })
     }

@@ -6,15 +6,15 @@
 //! request it answers. If the ping is late too, the member is overdue until it answers one promptly. A healthy cluster
 //! sends no pings for this purpose.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
 /// The members that owe this node a prompt reply.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct IdleLinks(BTreeMap<NodeId, IdleLink>);
+pub struct IdleLinks(SortedMap<NodeId, IdleLink>);
 
 #[derive(Clone, Debug, Hash)]
 struct IdleLink {

@@ -5,13 +5,13 @@
 //! replicas throughout the listing. A page may also contain keys that were written or deleted during the listing. A
 //! node that keeps hints for a replica also lists the hinted keys.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
 use crate::base::limits::{KEY_MAX, SLOTS};
+use crate::base::sorted::SortedMap;
 use crate::base::time::WallTime;
 use crate::causal::siblings::{SiblingsOf, Value};
 use crate::causal::types::part::Holds;
@@ -83,7 +83,7 @@ impl KeyPage {
             return self;
         }
         let all = self.entries.into_iter().chain(other.entries);
-        let last: BTreeMap<Place, KeyEntry> =
+        let last: SortedMap<Place, KeyEntry> =
             all.map(|entry| ((slot_of(&entry.key), entry.key.clone()), entry)).collect();
         let cut = last.keys().nth(max).cloned();
         let next = self.next.into_iter().chain(other.next).chain(cut).min();

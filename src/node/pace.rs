@@ -8,9 +8,8 @@
 //! - A request that needs only one replica avoids any replica that *lags*. (Cassandra's dynamic snitch is similar.)
 //! - A request that is probably still in the queue is not resent, because a duplicate would only lengthen the queue.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::latency::Latencies;
 
@@ -28,7 +27,7 @@ const STRAGGLER_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Pace {
     all: Latencies,
-    nodes: BTreeMap<NodeId, NodePace>,
+    nodes: SortedMap<NodeId, NodePace>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Hash)]

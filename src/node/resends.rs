@@ -5,9 +5,8 @@
 //! ever. A request is therefore resent freely only once its recipient has answered a later one. Without such evidence,
 //! a small budget applies. When that is used up, the coordinator sends a ping, whose reply provides the evidence.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
 /// The time in which the budget recovers from one resend.
@@ -18,7 +17,7 @@ const PING_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Resends {
-    recipients: BTreeMap<NodeId, Recipient>,
+    recipients: SortedMap<NodeId, Recipient>,
     /// The operation that has just resent a request free of charge. Only its backoff limits such resends.
     pub unlimited: Option<OpId>,
 }

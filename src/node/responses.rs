@@ -17,10 +17,10 @@
 //!   out since then. The node stays overdue until it responds promptly. A write that depends on a single coordinator
 //!   avoids both overdue coordinators and coordinators whose replicas are overdue.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::member::view::ClusterView;
 use crate::node::idle_links::IdleLinks;
@@ -66,10 +66,10 @@ pub struct Responses {
     pub resends: Resends,
     pub idle: IdleLinks,
     /// When each node last responded to a request.
-    last: BTreeMap<NodeId, Instant>,
-    silent: BTreeMap<NodeId, Silence>,
+    last: SortedMap<NodeId, Instant>,
+    silent: SortedMap<NodeId, Silence>,
     /// The latest unanswered probe of each node, and when it was sent.
-    probes: BTreeMap<NodeId, (OpId, Instant)>,
+    probes: SortedMap<NodeId, (OpId, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
     /// How long this node's syncs usually take. Its peers probably have similar disks.
@@ -95,9 +95,9 @@ impl Default for Responses {
             writes: Pace::default(),
             resends: Resends::default(),
             idle: IdleLinks::default(),
-            last: BTreeMap::new(),
-            silent: BTreeMap::new(),
-            probes: BTreeMap::new(),
+            last: SortedMap::new(),
+            silent: SortedMap::new(),
+            probes: SortedMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
             usual_sync: Duration::ZERO,
         }

@@ -1,10 +1,10 @@
 //! [`Status`]: the state of a node as shown to an operator (`INFO`, status pages, reports).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Address, Generation, NodeId, Slot};
 use crate::base::site::Site;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::{Standing, TransferProgress};
 use crate::member::load::Load;
@@ -119,9 +119,9 @@ impl Look<'_> {
     pub fn status(self) -> Status {
         let Look { shared, cluster, at, .. } = self;
         let (owned, slots_short) = self.count_slots();
-        let hints: BTreeMap<NodeId, u64> =
+        let hints: SortedMap<NodeId, u64> =
             at.hints.kept().map(|kept| (kept.target, kept.hints as u64)).collect();
-        let keepers: BTreeSet<NodeId> = cluster.view().keepers().all().collect();
+        let keepers: SortedSet<NodeId> = cluster.view().keepers().all().collect();
         let members = cluster.view().members().into_iter().map(|(card, up)| MemberStatus {
             node: card.node,
             address: card.address.clone(),
@@ -190,8 +190,8 @@ impl Look<'_> {
     }
 
     /// Returns the number of slots each member holds under the newest layout, and [`Status::slots_short`].
-    fn count_slots(self) -> (BTreeMap<NodeId, u32>, u32) {
-        let (mut owned, mut short) = (BTreeMap::new(), 0);
+    fn count_slots(self) -> (SortedMap<NodeId, u32>, u32) {
+        let (mut owned, mut short) = (SortedMap::new(), 0);
         let Some(placement) = self.placement() else { return (owned, short) };
         for run in placement.runs() {
             let (slot, length) = (Slot(run.start), run.len() as u32);

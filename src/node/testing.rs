@@ -1,12 +1,13 @@
 //! A bench for unit-testing a single mechanism. The bench has an in-memory disk and acts as node 1 of a cluster whose
 //! members are all up. The other nodes do not actually run. Instead, tests check the messages that the mechanism sends.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{Address, ClusterId, Generation, NodeId, Zone};
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Actor;
@@ -211,7 +212,7 @@ pub fn card(node: u64) -> Card {
 
 /// A disk that keeps each file as a byte string in memory. Syncs always succeed.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryDisk(BTreeMap<FileName, Vec<u8>>);
+pub struct MemoryDisk(SortedMap<FileName, Vec<u8>>);
 
 impl MemoryDisk {
     fn file(&mut self, file: FileName) -> Result<&mut Vec<u8>, DiskError> {

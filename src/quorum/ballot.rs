@@ -10,10 +10,9 @@
 //! that remember all their votes. Any two such majorities share a voter that remembered its votes both times. Replies
 //! from all voters also suffice: the decision is then safe even if a minority of them have lost their disks.
 
-use alloc::collections::BTreeSet;
-
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 
 /// A number that identifies an attempt to reach a decision. No two nodes ever use the same ballot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -95,7 +94,7 @@ pub struct Proposal<T> {
     highest: Option<Ballot>,
     is_promised: bool,
     /// The voters that have replied in the current phase.
-    replied: BTreeSet<NodeId>,
+    replied: SortedSet<NodeId>,
     /// How many of those voters remember all their earlier votes.
     remembering: usize,
 }
@@ -113,7 +112,7 @@ pub enum Next<T> {
 
 impl<T: Clone> Proposal<T> {
     pub fn new(ballot: Ballot, voters: usize, value: T) -> Proposal<T> {
-        let (highest, replied) = (None, BTreeSet::new());
+        let (highest, replied) = (None, SortedSet::new());
         Proposal { ballot, voters, value, highest, is_promised: false, replied, remembering: 0 }
     }
 
@@ -192,7 +191,7 @@ mod tests {
             let mut proposals: Vec<Proposal<u64>> = Vec::new();
             let mut asks: Vec<(usize, u64, Ask<u64>)> = Vec::new();
             let mut replies: Vec<(usize, u64, Answer<u64>)> = Vec::new();
-            let mut decided = BTreeSet::new();
+            let mut decided = SortedSet::new();
             let mut remembers = vec![true; VOTERS as usize];
             for (what, which) in schedule {
                 let which = usize::from(which);

@@ -234,7 +234,7 @@ pub fn slots_of(group: u8) -> impl Iterator<Item = Slot> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::collections::BTreeMap;
+    use crate::base::sorted::SortedMap;
     use alloc::vec::Vec;
     use proptest::prelude::*;
 
@@ -311,7 +311,7 @@ mod tests {
         fn the_trees_do_not_depend_on_the_order_of_writes(
             writes in proptest::collection::vec((0u8..8, 0u16..3, 0u128..4), 0..60),
         ) {
-            let (mut lived, mut stored) = (Forest::default(), BTreeMap::new());
+            let (mut lived, mut stored) = (Forest::default(), SortedMap::new());
             for (key, slot, digest) in writes {
                 let new = (digest > 0).then_some(digest);
                 let old = stored.insert((key, slot), new).flatten();

@@ -19,7 +19,6 @@
 //! data of its own to compare against. A response is accepted only if it matches the current request, so a lost or
 //! duplicated message costs at most one round.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -27,6 +26,7 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::{KEY_MAX, SLOTS};
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::causal::siblings::Siblings;
 use crate::ring::token::slot_of;
 
@@ -116,7 +116,7 @@ impl Content {
         if self.unknown.len() <= max {
             return;
         }
-        self.unknown.sort_by(|one, two| one.from.cmp(&two.from));
+        self.unknown.order_by(|one, two| one.from.cmp(&two.from));
         self.unknown.dedup_by(|next, last| {
             let is_adjacent = next.from <= last.to;
             if is_adjacent && last.to < next.to {
@@ -169,8 +169,8 @@ struct Told {
 pub struct Refetch {
     parts: Vec<Part>,
     /// The replicas that have not finished sending.
-    open: BTreeMap<NodeId, Told>,
-    found: BTreeMap<Bytes, Siblings>,
+    open: SortedMap<NodeId, Told>,
+    found: SortedMap<Bytes, Siblings>,
     /// The parts that other replicas could not read because of possibly transient damage. Each part is paired with the
     /// replica that reported it.
     unknown: Vec<(NodeId, Part)>,
@@ -183,13 +183,13 @@ pub struct Refetch {
 impl Refetch {
     /// Starts a refetch of all data in `parts` from `replicas`. The refetch stops if its memory use exceeds `held_max`
     /// bytes.
-    pub fn new(parts: Vec<Part>, replicas: BTreeSet<NodeId>, held_max: usize) -> Refetch {
+    pub fn new(parts: Vec<Part>, replicas: SortedSet<NodeId>, held_max: usize) -> Refetch {
         let start = parts.first().map(|part| Told { part: 0, from: part.from.clone() });
         let open = replicas.into_iter().filter_map(|node| Some((node, start.clone()?))).collect();
         Refetch {
             parts,
             open,
-            found: BTreeMap::new(),
+            found: SortedMap::new(),
             unknown: Vec::new(),
             damaged: Vec::new(),
             held: 0,
@@ -308,13 +308,13 @@ impl Refetch {
     /// Returns the slots for which a replica may still supply more data. The iterator is lazy, because a waiting repair
     /// calls this method on every step and usually needs only the first of thousands of slots.
     pub fn unknown_slots(&self) -> impl Iterator<Item = Slot> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         self.unknown.iter().flat_map(|(_, part)| part.slots()).filter(move |&slot| seen.insert(slot))
     }
 
     /// Returns the merged data from all replicas, or `None` if a replica has not finished sending or the memory limit
     /// has been exceeded.
-    pub fn found(&self) -> Option<&BTreeMap<Bytes, Siblings>> {
+    pub fn found(&self) -> Option<&SortedMap<Bytes, Siblings>> {
         (self.open.is_empty() && !self.is_too_large()).then_some(&self.found)
     }
 }
@@ -423,7 +423,7 @@ mod tests {
         };
         assert!(refetch.take(NodeId(2), content));
         assert!(refetch.found().is_some() && refetch.is_shared());
-        assert_eq!(refetch.unknown_slots().collect::<BTreeSet<_>>(), [Slot(7), Slot(20)].into());
+        assert_eq!(refetch.unknown_slots().collect::<SortedSet<_>>(), [Slot(7), Slot(20)].into());
         let known = |slot| refetch.is_known(Slot(slot), &[NodeId(1), NodeId(2)]);
         assert!(known(7) && known(9) && !known(20) && !refetch.is_known(Slot(7), &[NodeId(1)]));
     }

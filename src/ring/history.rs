@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn the_sides_of_a_partition_force_different_versions() {
-        let mut seen = alloc::collections::BTreeSet::new();
+        let mut seen = crate::base::sorted::SortedSet::new();
         // The members' IDs have the same last digits, and their ranks change from one layout to the next.
         for version in (1..=100).chain(999_950..1_000_050) {
             let nodes = (0..4).map(|rank| (u64::from(version) + rank) * 1000);

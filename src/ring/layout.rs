@@ -8,6 +8,7 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::{MEMBERS_MAX, N_MAX, NAME_MAX};
 use crate::base::site::Site;
+use crate::base::sorted::OrderBy;
 use crate::base::time::WallTime;
 use crate::ring::pins::Pins;
 use crate::ring::spread::Spread;
@@ -144,7 +145,7 @@ impl fmt::Display for LayoutError {
 impl Layout {
     /// Creates a layout, or returns an error if it would be invalid. `members` may be in any order.
     pub fn new(version: u32, n: u8, mut members: Vec<Member>) -> Result<Layout, LayoutError> {
-        members.sort_by_key(|member| member.node);
+        members.order_by_key(|member| member.node);
         let (founding, pins, strong, lost) = Default::default();
         let layout = Layout { founding, version, pins, n, strong, members, lost };
         layout.validate()?;

@@ -15,7 +15,6 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::Range;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -24,6 +23,7 @@ use arrayvec::ArrayVec;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::{Mask, PerReplica, SLOTS};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::ring::history::{History, LIVE_MAX};
 use crate::ring::layout::{Layout, LayoutId, Member};
 use crate::ring::owners::Owners;
@@ -39,11 +39,11 @@ struct Table {
     /// The index of each slot's run. Empty unless the layout is changing.
     run_of: Vec<u16>,
     /// The slots that each node replicates.
-    owned: BTreeMap<NodeId, SlotSet>,
+    owned: SortedMap<NodeId, SlotSet>,
     /// All ordered pairs of members that are replicas of the same slot.
-    partners: BTreeSet<(NodeId, NodeId)>,
+    partners: SortedSet<(NodeId, NodeId)>,
     /// The nodes that must fetch slots before the older layouts can be retired, and how many slots each must fetch.
-    fetchers: BTreeMap<NodeId, usize>,
+    fetchers: SortedMap<NodeId, usize>,
 }
 
 /// Consecutive slots that have the same replicas, in the same order, under every layout in force.
@@ -85,8 +85,8 @@ impl Placement {
         let owners = history.layouts().iter();
         let owners: Vec<_> =
             owners.map(|layout| find(layout).unwrap_or_else(|| Arc::new(Owners::of(layout)))).collect();
-        let (runs, mut partners, mut fetchers) = (SlotRun::all(&owners)?, BTreeSet::new(), BTreeMap::new());
-        let mut owned = BTreeMap::<NodeId, SlotSet>::new();
+        let (runs, mut partners, mut fetchers) = (SlotRun::all(&owners)?, SortedSet::new(), SortedMap::new());
+        let mut owned = SortedMap::<NodeId, SlotSet>::new();
         for run in &runs {
             let all = run.replicas(&owners);
             all.iter().for_each(|&node| owned.entry(node).or_default().insert_run(run.slots.clone()));
@@ -364,7 +364,7 @@ impl Hash for Placement {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use crate::base::sorted::{SortedMap, SortedSet};
     use std::format;
     use std::vec::Vec;
 
@@ -388,10 +388,10 @@ mod tests {
             let mut members = flat(2 * hosts);
             members.iter_mut().for_each(|it| it.site.host = Some(format!("h{}", it.node.0 % hosts).into()));
             let placement = Placement::of(&layout(3, members));
-            let mut used = BTreeSet::new();
+            let mut used = SortedSet::new();
             for run in placement.runs() {
                 let replicas = placement.replicas(Slot(run.start));
-                let distinct: BTreeSet<u64> = replicas.iter().map(|node| node.0 % hosts).collect();
+                let distinct: SortedSet<u64> = replicas.iter().map(|node| node.0 % hosts).collect();
                 assert_eq!((replicas.len(), distinct.len()), (copies, copies));
                 used.extend(replicas.iter().copied());
             }
@@ -403,14 +403,14 @@ mod tests {
         Layout::new(1, n, members).expect("valid")
     }
 
-    fn set(placement: &Placement, slot: Slot) -> BTreeSet<NodeId> {
+    fn set(placement: &Placement, slot: Slot) -> SortedSet<NodeId> {
         placement.replicas(slot).iter().copied().collect()
     }
 
     #[test]
     fn partners_are_the_nodes_that_share_a_slot() {
         let placement = Placement::of(&layout(3, flat(200)));
-        let mut expected = BTreeSet::new();
+        let mut expected = SortedSet::new();
         for slot in slots().filter(|&slot| placement.owns(NodeId(7), slot)) {
             expected.extend(placement.replicas(slot).iter().copied().filter(|&node| node != NodeId(7)));
         }
@@ -423,8 +423,8 @@ mod tests {
     }
 
     /// Returns the number of slots that each node replicates.
-    fn load(placement: &Placement) -> BTreeMap<NodeId, u64> {
-        let mut load = BTreeMap::new();
+    fn load(placement: &Placement) -> SortedMap<NodeId, u64> {
+        let mut load = SortedMap::new();
         slots()
             .flat_map(|slot| placement.replicas(slot))
             .for_each(|&node| *load.entry(node).or_default() += 1);
@@ -435,7 +435,7 @@ mod tests {
     fn with_fewer_members_than_replicas_every_member_owns_every_slot() {
         let placement = Placement::of(&layout(3, flat(2)));
         for slot in slots() {
-            assert_eq!(set(&placement, slot), BTreeSet::from([NodeId(1), NodeId(2)]));
+            assert_eq!(set(&placement, slot), SortedSet::from([NodeId(1), NodeId(2)]));
             assert_eq!(placement.fallbacks(slot).next(), None);
         }
     }
@@ -447,7 +447,7 @@ mod tests {
             let met: Vec<NodeId> =
                 placement.replicas(slot).iter().copied().chain(placement.fallbacks(slot)).collect();
             assert_eq!(met.len(), 9);
-            assert_eq!(met.iter().collect::<BTreeSet<_>>().len(), 9);
+            assert_eq!(met.iter().collect::<SortedSet<_>>().len(), 9);
             assert!(placement.owns(met[2], slot) && !placement.owns(met[3], slot));
         }
     }
@@ -546,14 +546,14 @@ mod tests {
 
         #[test]
         fn replicas_are_distinct_nodes_in_as_many_zones_as_possible(members in some_members(1..12), n in 1u8..=5) {
-            let zone: BTreeMap<NodeId, Zone> = members.iter().map(|m| (m.node, m.site.zone.clone())).collect();
-            let zone_count = zone.values().collect::<BTreeSet<_>>().len();
+            let zone: SortedMap<NodeId, Zone> = members.iter().map(|m| (m.node, m.site.zone.clone())).collect();
+            let zone_count = zone.values().collect::<SortedSet<_>>().len();
             let width = zone.len().min(usize::from(n));
             let placement = Placement::of(&layout(n, members));
             for slot in slots().step_by(13) {
                 let replicas = set(&placement, slot);
                 prop_assert_eq!(replicas.len(), width);
-                let zones: BTreeSet<&Zone> = replicas.iter().map(|node| &zone[node]).collect();
+                let zones: SortedSet<&Zone> = replicas.iter().map(|node| &zone[node]).collect();
                 prop_assert_eq!(zones.len(), width.min(zone_count));
             }
         }

@@ -4,6 +4,7 @@
 
 use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::limits::PerReplica;
+use crate::base::sorted::OrderBy;
 use crate::ring::placement::Placement;
 
 /// Returns the replicas of `slot` in preference order: this node if it is a replica, then usable replicas in `zone`,
@@ -27,7 +28,7 @@ pub fn order(
     let mut ranked: PerReplica<(u8, NodeId)> =
         placement.replicas(slot).iter().map(|&node| (rank(node), node)).collect();
     // The sort is stable, so replicas of the same rank stay in layout order.
-    ranked.sort_by_key(|&(rank, _)| rank);
+    ranked.order_by_key(|&(rank, _)| rank);
     ranked.iter().map(|&(_, node)| node).collect()
 }
 

@@ -1,10 +1,10 @@
 //! [`Spread`]: the rule that the replicas of a slot are on distinct hosts and in as many zones as possible.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::limits::PerReplica;
 use crate::base::site::Site;
+use crate::base::sorted::SortedMap;
 
 /// The failure domains of a layout. A member is identified by its index in the layout.
 #[derive(PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct Spread {
 
 impl Spread {
     pub fn new<'a>(sites: impl Iterator<Item = &'a Site>, width: usize) -> Spread {
-        let (mut in_zone, mut on_host) = (BTreeMap::new(), BTreeMap::new());
+        let (mut in_zone, mut on_host) = (SortedMap::new(), SortedMap::new());
         let number = |(index, site): (u32, &'a Site)| {
             let host = if site.host.is_some() { *on_host.entry(site).or_insert(index) } else { index };
             (*in_zone.entry(&site.zone).or_insert(index), host)
@@ -35,7 +35,7 @@ impl Spread {
     /// Adds the rule that a majority of the replicas survives the loss of any zone, if there are enough hosts for it.
     /// The ring alone may put three of five replicas into one of three zones.
     pub fn surviving_a_zone(self) -> Spread {
-        let (minority, mut hosts) = (self.width.saturating_sub(1) / 2, BTreeMap::<u32, usize>::new());
+        let (minority, mut hosts) = (self.width.saturating_sub(1) / 2, SortedMap::<u32, usize>::new());
         for (_, &first) in (0..).zip(&self.hosts).filter(|&(member, &first)| member == first) {
             *hosts.entry(self.zones[first as usize]).or_default() += 1;
         }

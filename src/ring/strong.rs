@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use crate::base::codec::{Decode, Encode};
 use crate::base::limits::PREFIXES_MAX;
 use crate::base::name::Name;
+use crate::base::sorted::OrderBy;
 
 /// The prefix that makes a key strong in every cluster.
 const PREFIX: &str = "strong:";
@@ -21,7 +22,7 @@ impl StrongPrefixes {
     pub fn new(chosen: impl IntoIterator<Item = Name>) -> StrongPrefixes {
         let mut chosen: Vec<Name> = chosen.into_iter().collect();
         // After sorting, a prefix comes before all longer prefixes that begin with it.
-        chosen.sort();
+        chosen.order();
         let mut all = StrongPrefixes::default();
         for prefix in chosen {
             if !all.cover(prefix.as_bytes()) {

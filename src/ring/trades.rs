@@ -12,12 +12,12 @@
 
 use core::ops::Range;
 
-use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::{PerReplica, SLOTS};
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::ring::layout::Layout;
 use crate::ring::owners::Owners;
 use crate::ring::pins::{Pin, Pins};
@@ -66,7 +66,7 @@ fn inherited(earlier: &Layout, next: &Layout) -> Option<Pins> {
     if (earlier.copies(), earlier.members().len()) != (next.copies(), next.members().len()) {
         return None;
     }
-    let seats: BTreeMap<NodeId, usize> = next.members().iter().map(|member| member.seat).zip(0..).collect();
+    let seats: SortedMap<NodeId, usize> = next.members().iter().map(|member| member.seat).zip(0..).collect();
     let heirs: Vec<usize> =
         earlier.members().iter().map(|member| seats.get(&member.seat).copied()).collect::<Option<_>>()?;
     let in_order = || heirs.iter().map(|&heir| &next.members()[heir]);
@@ -141,7 +141,7 @@ impl Market {
             owners.replicas(Slot(slot)).iter().filter_map(index).map(|index| index as u32).collect()
         };
         let mut borders = [before.boundaries(), ring.boundaries(), &[SLOTS]].concat();
-        borders.sort();
+        borders.order();
         borders.dedup();
         let spread = ring.layout().spread().surviving_a_zone();
         let lot = |pair: &[u16]| {
@@ -192,8 +192,8 @@ impl Market {
     }
 
     /// Groups `lots` by the members that will hold them.
-    fn by_holder(&self, lots: &[usize]) -> BTreeMap<u32, Vec<usize>> {
-        let mut groups: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+    fn by_holder(&self, lots: &[usize]) -> SortedMap<u32, Vec<usize>> {
+        let mut groups: SortedMap<u32, Vec<usize>> = SortedMap::new();
         for &lot in lots {
             self.lots[lot].new.iter().for_each(|&holder| groups.entry(holder).or_default().push(lot));
         }
@@ -293,7 +293,7 @@ impl Market {
 
     fn pins(mut self) -> Pins {
         self.lots.retain(|lot| except(&lot.new, &lot.ring).next().is_some());
-        self.lots.sort_by_key(|lot| lot.slots.start);
+        self.lots.order_by_key(|lot| lot.slots.start);
         self.lots
             .into_iter()
             .map(|lot| Pin { slots: lot.slots, members: lot.new.into_iter().collect() })

@@ -52,11 +52,11 @@ pub mod steady;
 pub mod vote_ledger;
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::node::cluster::decision::{Decision, DecisionStep};
@@ -386,7 +386,7 @@ impl Judge {
             if world.scenario().replicas() == 2 && !world.scenario().unrestricted && !self.ghost.forgets() {
                 let is_on_both =
                     |write: &&Operation| matches!(write.result, End::Written { durable: 2.., .. });
-                let both: BTreeSet<_> =
+                let both: SortedSet<_> =
                     world.history().iter().filter(is_on_both).map(|it| (&it.key, it.dot())).collect();
                 lost.versions.retain(|(key, dot)| !both.contains(&(key, Some(*dot))));
             }
@@ -510,7 +510,7 @@ impl Judge {
             .filter(|&other| !world.is_replaced(other))
             .filter_map(host_of)
             .filter(|&other| other < world.hosts().len());
-        let down: BTreeSet<usize> = down.collect();
+        let down: SortedSet<usize> = down.collect();
         self.violations.extend(self.membership.check_served(host, &down, world));
         self.membership.heard(host, &down, world);
     }
@@ -539,7 +539,7 @@ impl Judge {
             // A sole replica proposes a delete only to itself, so the ledger never sees the tombstone.
             let is_unseen =
                 |write: &&Operation| write.is_strong && write.is_write() && write.leaves_key() != Some(true);
-            let deleted: BTreeSet<_> =
+            let deleted: SortedSet<_> =
                 world.history().iter().filter(is_unseen).map(|write| &write.key).collect();
             self.vote_ledger.excuse_unless(host, |key, _| !deleted.contains(key));
         }
@@ -570,7 +570,7 @@ impl Judge {
         // judge subtracts such disks from the number of promised copies. A write can stay in flight beyond the timeout,
         // because a paused node relays acknowledgements late.
         let in_flight = world.scenario().nodes[0].consistency.timeout.max(now.since(operation.start));
-        let harmed = self.ghost.harmed_within(now, in_flight).collect::<BTreeSet<usize>>().len();
+        let harmed = self.ghost.harmed_within(now, in_flight).collect::<SortedSet<usize>>().len();
         let promise = Promise::of(world, index, dot, copies, replicas);
         if !promise.hinted.is_empty() {
             self.hint_ledger.seat(&promise.key, promise.dot);

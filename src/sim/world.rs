@@ -31,7 +31,6 @@ pub mod workload;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use std::boxed::Box;
-use std::collections::{BTreeMap, BTreeSet};
 use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
@@ -40,6 +39,7 @@ use std::{format, vec};
 use crate::base::checksum::{mix, state_hash};
 use crate::base::id::NodeId;
 use crate::base::rng::Stream;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Join;
 use crate::node::fact::Fact;
@@ -102,13 +102,13 @@ pub struct World {
     /// The effect of each fault, in the same order as `faults`.
     effects: Vec<Effect>,
     /// Saved disk copies, each keyed by the index of the fault that will restore it.
-    copies: BTreeMap<usize, SimDisk>,
+    copies: SortedMap<usize, SimDisk>,
     /// The active disk swaps, each as a fault index and two host indices.
     swapped: Vec<(usize, usize, usize)>,
     /// The adversary's faults that are still waiting for a target.
     waiting_aims: Vec<usize>,
     /// The hosts that faults have targeted. Only these hosts are checked for the effects of faults.
-    troubled: BTreeSet<usize>,
+    troubled: SortedSet<usize>,
     /// The number of times each fact has occurred, indexed by [`Fact`].
     facts: Vec<u64>,
     /// The moments at which facts first exceeded the scenario's limits, in order.
@@ -231,10 +231,10 @@ impl World {
             effects: vec![Effect::default(); faults.len()],
             faults: faults.into(),
             drawn: drawn.into(),
-            copies: BTreeMap::new(),
+            copies: SortedMap::new(),
             swapped: Vec::new(),
             waiting_aims: Vec::new(),
-            troubled: BTreeSet::new(),
+            troubled: SortedSet::new(),
             seed,
             facts: vec![0; Fact::ALL.len()],
             excesses: Vec::new(),

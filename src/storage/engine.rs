@@ -7,13 +7,14 @@ mod journal;
 mod reclaim;
 pub(super) mod scan;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::checksum::mix;
 use crate::base::invariant::{Broken, holds};
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::storage::cache::{BlockId, Cache, ReadEvents};
@@ -174,7 +175,7 @@ pub struct Engine {
     /// The file number of the last table in which a scrub found a flaw that a compaction can fix by rewriting it.
     flawed: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
-    damaged: BTreeSet<BlockId>,
+    damaged: SortedSet<BlockId>,
     /// The damaged tables, each with the keys whose state is unknown because of the damage. The field is `None` if the
     /// damage or the set of tables has changed since this list was last computed.
     suspects: Option<Vec<Suspect>>,

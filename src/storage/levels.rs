@@ -1,10 +1,10 @@
 //! The set of live tables, by level. Only durable manifest edits change this set.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::storage::key::compare;
 use crate::storage::limits::TABLE_MAX;
 use crate::storage::table::TableMeta;
@@ -101,8 +101,8 @@ impl Levels {
     /// Returns the levels that result from applying `edit`, or the reason why `edit` is invalid. Edits made by the
     /// engine are always valid; edits read from disk may not be.
     pub fn apply(&self, edit: &ManifestEdit) -> Result<Levels, &'static str> {
-        let removed: BTreeSet<u64> = edit.removed.iter().copied().collect();
-        let (mut added, mut numbers) = ([const { Vec::new() }; LEVELS], BTreeSet::new());
+        let removed: SortedSet<u64> = edit.removed.iter().copied().collect();
+        let (mut added, mut numbers) = ([const { Vec::new() }; LEVELS], SortedSet::new());
         for (level, table) in &edit.added {
             check(table)?;
             added
@@ -154,7 +154,7 @@ fn check(table: &TableMeta) -> Result<(), &'static str> {
 
 fn merge_by_age(kept: &[&Arc<TableMeta>], mut newest_first: Vec<Arc<TableMeta>>) -> Vec<Arc<TableMeta>> {
     newest_first.extend(kept.iter().copied().cloned());
-    newest_first.sort_by_key(|table| core::cmp::Reverse((table.newest, table.number)));
+    newest_first.order_by_key(|table| core::cmp::Reverse((table.newest, table.number)));
     newest_first
 }
 
@@ -163,7 +163,7 @@ fn merge_by_key(
     mut kept: &[&Arc<TableMeta>],
     mut added: Vec<Arc<TableMeta>>,
 ) -> Result<Vec<Arc<TableMeta>>, &'static str> {
-    added.sort_by(|a, b| a.first.cmp(&b.first));
+    added.order_by(|a, b| a.first.cmp(&b.first));
     let mut merged = Vec::with_capacity(kept.len() + added.len());
     for table in added {
         let (before, after) = kept.split_at(kept.partition_point(|other| other.first < table.first));

@@ -15,10 +15,10 @@
 //! Recovery then detects that these files are missing. An ingestion need not make any file obsolete, so its edit is
 //! [pinned](Manifest::pin) instead.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::codec::{self, Decode, Encode};
+use crate::base::sorted::SortedMap;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::storage::error::OpenError;
 use crate::storage::frame::{self, Appender, Frame, FrameKind, FrameRead, Head, Reader};
@@ -225,7 +225,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
         Err(DiskError::NotFound) => return Err(corrupt(0, "the file is missing")),
         reader => reader?,
     };
-    let (mut contents, mut live) = (Contents::default(), BTreeMap::new());
+    let (mut contents, mut live) = (Contents::default(), SortedMap::new());
     let (mut offset, mut edits, mut damaged) = (0, 0, Vec::new());
     loop {
         match reader.look(offset)? {
@@ -276,7 +276,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
 
 /// Applies `edit` to the `live` tables, which are keyed by file number. Unlike [`Levels::apply`], this function does
 /// not visit every table, which would take minutes for the edits of a large store.
-fn fold(live: &mut BTreeMap<u64, (u8, TableMeta)>, edit: &ManifestEdit) -> Result<(), &'static str> {
+fn fold(live: &mut SortedMap<u64, (u8, TableMeta)>, edit: &ManifestEdit) -> Result<(), &'static str> {
     for number in &edit.removed {
         live.remove(number).ok_or("an edit removes a table that does not exist")?;
     }

@@ -217,10 +217,10 @@ impl MemtableCursor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::collections::BTreeMap;
+    use crate::base::sorted::SortedMap;
     use proptest::prelude::*;
 
-    type Model = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+    type Model = SortedMap<Vec<u8>, Option<Vec<u8>>>;
 
     fn walk(mut cursor: MemtableCursor) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         let mut found = Vec::new();

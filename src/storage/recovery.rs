@@ -16,11 +16,11 @@
 //! are unchanged, but there may be new, unreferenced files. Their numbers are never reused, because each new number is
 //! higher than that of any existing file.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::codec;
+use crate::base::sorted::SortedSet;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::storage::cache::BlockId;
 use crate::storage::config::Config;
@@ -71,7 +71,7 @@ pub struct Opened {
     pub manifest: Manifest,
     pub next_file: u64,
     /// Damaged blocks in live tables.
-    pub damaged: BTreeSet<BlockId>,
+    pub damaged: SortedSet<BlockId>,
     pub recovery: Recovery,
 }
 
@@ -179,7 +179,7 @@ struct Survey {
     contents: Contents,
     replay: Replay,
     /// The files that the store still references.
-    live: BTreeSet<FileName>,
+    live: SortedSet<FileName>,
     has_all_tables: bool,
 }
 
@@ -187,7 +187,7 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     let Some(current) = manifest::read_current(disk)? else {
         check_is_new(files, disk)?;
         let contents = Contents::default();
-        let (replay, live) = (Replay::after(Position(0)), BTreeSet::new());
+        let (replay, live) = (Replay::after(Position(0)), SortedSet::new());
         return Ok(Survey { contents, replay, live, has_all_tables: true });
     };
     let mut contents = manifest::read(current, disk)?;
@@ -321,7 +321,7 @@ impl Replay {
         floor: u64,
         files: &[FileName],
         disk: &mut dyn Disk,
-    ) -> Result<BTreeSet<FileName>, OpenError> {
+    ) -> Result<SortedSet<FileName>, OpenError> {
         let mut logs = Vec::new();
         for file in files.iter().filter(|file| file.kind == FileKind::Wal && file.number >= floor) {
             if begun_under(*file, disk)?.is_none_or(|begun| begun == manifest) {
@@ -456,7 +456,7 @@ fn is_kept(file: FileName) -> bool {
 /// Removes all files in `files` that the new manifest does not reference. If a crash interrupts or undoes the removal,
 /// the files are removed when the store is next opened.
 fn remove_unused(files: &[FileName], levels: &Levels, disk: &mut dyn Disk) -> Result<(), OpenError> {
-    let tables: BTreeSet<FileName> = levels.tables().map(|table| table.file()).collect();
+    let tables: SortedSet<FileName> = levels.tables().map(|table| table.file()).collect();
     for file in files {
         if !is_kept(*file) && !tables.contains(file) {
             disk.remove(*file)?;

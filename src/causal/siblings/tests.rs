@@ -245,12 +245,12 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 /// number, a clock covering the superseded writes, and whether the client sent that clock.
 struct Played {
     replicas: [Siblings; 3],
-    writes: BTreeMap<Dot, (u64, Clock, bool)>,
+    writes: SortedMap<Dot, (u64, Clock, bool)>,
 }
 
 fn played(acts: &[Act]) -> Played {
-    let mut played = Played { replicas: Default::default(), writes: BTreeMap::new() };
-    let mut contexts: BTreeMap<usize, Option<Clock>> = BTreeMap::new();
+    let mut played = Played { replicas: Default::default(), writes: SortedMap::new() };
+    let mut contexts: SortedMap<usize, Option<Clock>> = SortedMap::new();
     for (step, act) in acts.iter().enumerate() {
         let (at, number, context) = match *act {
             Act::Write { at, from, number } => (at, number, Some(played.replicas[from].clock().clone())),

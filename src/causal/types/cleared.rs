@@ -13,10 +13,10 @@
 //! The rules assume that no node still holds the deleted increments. A node that runs on an older copy of its disk does
 //! hold them until it has been repaired. If it deletes the field again, its record cancels them a second time.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::dot::{Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
@@ -41,9 +41,9 @@ impl<V: Value> SiblingsOf<V> {
     }
 
     /// Returns the fields whose counters consist only of records, all of which are old.
-    fn deleted_counters(&self, is_old: impl Fn(Dot) -> bool) -> BTreeSet<&Option<Bytes>> {
+    fn deleted_counters(&self, is_old: impl Fn(Dot) -> bool) -> SortedSet<&Option<Bytes>> {
         let can_go = |part: &TypedPart| part.is_record() && is_old(part.dot);
-        let mut fields: BTreeSet<_> =
+        let mut fields: SortedSet<_> =
             self.parts().iter().filter(|it| can_go(it)).map(|it| &it.field).collect();
         for part in self.parts().iter().filter(|part| part.is_of_counter() && !can_go(part)) {
             fields.remove(&part.field);
@@ -98,7 +98,7 @@ impl Siblings {
 
     /// Drops each record whose totals have all been superseded by later deletes.
     pub(in crate::causal) fn drop_superseded_records(&mut self) {
-        let mut latest = BTreeMap::new();
+        let mut latest = SortedMap::new();
         for part in self.parts() {
             for total in part.totals() {
                 let upto = latest.entry((part.field.clone(), total.actor)).or_insert(total.upto);
@@ -115,7 +115,7 @@ impl Siblings {
     /// Drops the records of the counters that were deleted before `series` and have not been incremented since. Returns
     /// whether there were any.
     pub fn sweep_deleted_counters(&mut self, series: u32) -> bool {
-        let fields: BTreeSet<Option<Bytes>> = self
+        let fields: SortedSet<Option<Bytes>> = self
             .deleted_counters(|dot| dot.is_sweepable() && dot.series() < series)
             .into_iter()
             .cloned()
@@ -137,8 +137,8 @@ mod tests {
     #[derive(Clone, Default)]
     struct Replica {
         held: Siblings,
-        seen: BTreeSet<(usize, i64)>,
-        deleted: BTreeSet<(usize, i64)>,
+        seen: SortedSet<(usize, i64)>,
+        deleted: SortedSet<(usize, i64)>,
     }
 
     impl Replica {

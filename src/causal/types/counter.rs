@@ -22,10 +22,10 @@
 //! second, the increment is applied on both sides of a partition, and one of the two actors applies [`RECENT_MAX`] more
 //! increments before the partition heals.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::RequestId;
+use crate::base::sorted::SortedMap;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::part::{Cleared, Counted, PartContent, RECENT_MAX, Step, TOTAL_MAX, TypedPart};
 
@@ -35,8 +35,8 @@ const WITHDRAWN_MAX: usize = 32;
 /// A counter, assembled from its parts.
 #[derive(Debug, Default)]
 pub struct Counter<'a> {
-    counted: BTreeMap<Actor, (u64, &'a Counted)>,
-    cleared: BTreeMap<Actor, Cleared>,
+    counted: SortedMap<Actor, (u64, &'a Counted)>,
+    cleared: SortedMap<Actor, Cleared>,
 }
 
 impl<'a> Counter<'a> {
@@ -152,7 +152,7 @@ impl<'a> Counter<'a> {
         if self.counted.len() < 2 {
             return 0;
         }
-        let mut first = BTreeMap::new();
+        let mut first = SortedMap::new();
         let steps = self.live().flat_map(|(actor, _)| self.steps(actor).map(move |step| (actor, step)));
         let repeated = steps.filter(|&(actor, step)| *first.entry(step.id).or_insert(actor) != actor);
         repeated.map(|(_, step)| i128::from(step.by)).sum()

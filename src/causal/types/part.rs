@@ -7,6 +7,7 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::RequestId;
 use crate::base::limits::{KEY_MAX, VALUE_MAX};
+use crate::base::sorted::OrderBy;
 use crate::base::time::WallTime;
 use crate::causal::dot::{Actor, Dot};
 
@@ -154,7 +155,7 @@ impl TypedPart {
                     (cleared.actor, cleared.upto) = (dot.actor, dot.counter);
                 }
                 all.extend(kept);
-                all.sort_by_key(|cleared| (cleared.actor, core::cmp::Reverse(cleared.upto)));
+                all.order_by_key(|cleared| (cleared.actor, core::cmp::Reverse(cleared.upto)));
                 all.dedup_by_key(|cleared| cleared.actor);
             }
             _ => {}

@@ -1,10 +1,10 @@
 //! [`View`]: the value computed from a key's parts.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::causal::siblings::{SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{Holds, Kind, TypedPart};
@@ -84,7 +84,7 @@ impl Leaf {
     fn all(parts: &[&TypedPart], assigned: Option<&[u8]>) -> Vec<Leaf> {
         let parts = || parts.iter().copied();
         // Each concurrent addition of the same member leaves its own part, so the members must be deduplicated.
-        let members: BTreeSet<&Bytes> = parts().filter_map(TypedPart::member).collect();
+        let members: SortedSet<&Bytes> = parts().filter_map(TypedPart::member).collect();
         let mut all = Vec::new();
         if !members.is_empty() {
             all.push(Leaf::Set(members.into_iter().cloned().collect()));
@@ -122,8 +122,8 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns all of the key's types: none if the key does not exist, and several if clients concurrently created it
     /// with different types.
-    pub fn holds_all(&self) -> BTreeSet<Holds> {
-        let (assigned, mut all) = (self.assigned(), BTreeSet::new());
+    pub fn holds_all(&self) -> SortedSet<Holds> {
+        let (assigned, mut all) = (self.assigned(), SortedSet::new());
         // Every edit asks for the types, so neither a set nor a hash is assembled here.
         let mut own: Vec<&TypedPart> = self.field(None).filter(|part| part.member().is_none()).collect();
         own.extend(self.field(None).find(|part| part.member().is_some()));
@@ -173,7 +173,7 @@ impl<V: Value> SiblingsOf<V> {
 
     fn sorted_by_field(&self) -> Vec<&TypedPart> {
         let mut parts: Vec<&TypedPart> = self.parts().iter().collect();
-        parts.sort_by_key(|&part| &part.field);
+        parts.order_by_key(|&part| &part.field);
         parts
     }
 }

@@ -16,6 +16,7 @@ use super::load::{self, Loaded};
 use super::parallel::jobs;
 use super::record::{Ops, Record};
 use super::typed::Replay;
+use crate::base::sorted::OrderBy;
 use crate::sim::drive::run;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
@@ -185,7 +186,7 @@ pub(super) fn collect(path: &Path, into: &mut Vec<PathBuf>) -> Result<(), String
     let complain = |error: std::io::Error| load::complain(path, &error);
     let entries: Result<Vec<_>, _> = fs::read_dir(path).map_err(complain)?.collect();
     let mut inside: Vec<PathBuf> = entries.map_err(complain)?.into_iter().map(|entry| entry.path()).collect();
-    inside.sort();
+    inside.order();
     for path in inside {
         if path.is_dir() || path.extension().is_some_and(|extension| extension == "toml") {
             collect(&path, into)?;

@@ -13,6 +13,7 @@ use super::coverage::Coverage;
 use super::ledger::{Head, Line, Source};
 use super::record::{Fault, Record};
 use crate::base::checksum::mix;
+use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
@@ -64,7 +65,7 @@ impl Summary {
     pub fn new(head: &Head, mut lines: Vec<Line>, planned: u64) -> Summary {
         let place =
             |line: &Line| head.scenarios.iter().position(|source| source.path == line.record.scenario);
-        lines.sort_by_key(|line| (place(line), line.record.seed));
+        lines.order_by_key(|line| (place(line), line.record.seed));
         Summary { scenarios: head.scenarios.clone(), lines, planned }
     }
 
@@ -170,7 +171,7 @@ impl Summary {
 
     fn slowest(&self) -> Vec<String> {
         let mut lines: Vec<&Line> = self.lines.iter().collect();
-        lines.sort_by_key(|line| core::cmp::Reverse(line.wall_ns));
+        lines.order_by_key(|line| core::cmp::Reverse(line.wall_ns));
         let told = |line: &&Line| {
             let Record { events, replay, .. } = &line.record;
             format!("{}, {events} events: {replay}", Duration(line.wall_ns))

@@ -22,12 +22,12 @@ pub mod unfinished;
 pub mod witness;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Address, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::disk::{Disk, DiskError};
 use crate::member::departed::Departed;
@@ -100,7 +100,7 @@ pub struct Cluster {
     orders: Orders,
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
-    met: BTreeMap<NodeId, Card>,
+    met: SortedMap<NodeId, Card>,
     /// The number of consecutive gossip rounds in which this node has been the one to found the cluster.
     forming: u32,
     /// The earliest time at which this node may found a cluster.
@@ -166,7 +166,7 @@ impl Cluster {
             unfinished: Unfinished::default(),
             orders: Orders::default(),
             scaling: Scaling::default(),
-            met: BTreeMap::new(),
+            met: SortedMap::new(),
             links: Links::default(),
             departed: Departed::default(),
             forming: 0,

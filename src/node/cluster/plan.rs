@@ -8,11 +8,11 @@
 //! If one change both adds and removes members, the new members take over the seats of the departing ones. Replacing a
 //! machine therefore moves only that machine's slots.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
 use crate::base::site::Site;
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::member::gossip::{Card, Join, TransferProgress};
 use crate::member::view::ClusterView;
 use crate::node::cluster::turn::Role;
@@ -48,7 +48,7 @@ impl Order {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Orders {
     /// The per-node orders.
-    pub nodes: BTreeMap<NodeId, Order>,
+    pub nodes: SortedMap<NodeId, Order>,
     /// The new number of replicas per key.
     pub n: Option<u8>,
     /// The nodes to remove [without a majority](super::force), sorted. The order is cancelled if any of them comes
@@ -221,7 +221,7 @@ pub fn next(
             }
         }
     }
-    members.sort_by_key(|member| member.node);
+    members.order_by_key(|member| member.node);
     let admits =
         |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
     lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
@@ -326,7 +326,7 @@ fn takes_over(node: NodeId, placement: &Placement, view: &ClusterView) -> bool {
 /// capacity gains exactly the predecessor's slots, so such pairs are matched first. For any other node, a vacated seat
 /// is as good as a new one and may still spare some slots a move.
 fn inherit_seats(members: &mut [Member], placement: &Placement) {
-    let seats = |members: &[Member]| members.iter().map(|member| member.seat).collect::<BTreeSet<_>>();
+    let seats = |members: &[Member]| members.iter().map(|member| member.seat).collect::<SortedSet<_>>();
     let current = placement.layout().members();
     let (before, after) = (seats(current), seats(members));
     let mut vacant: Vec<&Member> = current.iter().filter(|member| !after.contains(&member.seat)).collect();
@@ -393,7 +393,7 @@ fn all_lost(mut lost: Vec<NodeId>, members: &[Member], placement: &Placement) ->
 /// Returns the departing nodes that are down and whose data has not yet been abandoned.
 fn given_up(
     me: NodeId,
-    orders: &BTreeMap<NodeId, Order>,
+    orders: &SortedMap<NodeId, Order>,
     placement: &Placement,
     view: &ClusterView,
     is_silent: IsSilent,
@@ -446,11 +446,11 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
 /// majority of its replicas, because the remaining replicas may lack acknowledged writes. `lost` lists the
 /// [`incomplete`] nodes.
 fn ready(
-    mut orders: BTreeMap<NodeId, Order>,
+    mut orders: SortedMap<NodeId, Order>,
     placement: &Placement,
     mut lost: Vec<NodeId>,
     usable: impl Fn(NodeId) -> bool,
-) -> BTreeMap<NodeId, Order> {
+) -> SortedMap<NodeId, Order> {
     orders.retain(|&node, &mut order| {
         let has_left = order.leaves() && placement.layout().member(node).is_none();
         if has_left || order != Order::Leave || usable(node) {
@@ -534,7 +534,7 @@ mod tests {
             Placement::of(&first.next(n, members.clone(), lost).expect("a valid layout"))
         };
         let leaves = |placement: &Placement, order, down: &[u64]| {
-            let orders = BTreeMap::from([(NodeId(3), order)]);
+            let orders = SortedMap::from([(NodeId(3), order)]);
             !ready(orders, placement, placement.layout().lost().to_vec(), |node| !down.contains(&node.0))
                 .is_empty()
         };

@@ -3,10 +3,10 @@
 //! The store does not provision machines. Every node reports the target number of members so that an autoscaler can act
 //! on it. In addition, nodes that are already running with `join = "spare"` join and leave automatically.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot, Zone};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
 use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, wanted_with};
@@ -33,7 +33,7 @@ pub struct Scaling {
     wanted: (LayoutId, usize),
     /// The number of members that each zone needs, as of the last round. Empty unless each of several zones holds a
     /// copy of every key.
-    zones: BTreeMap<Zone, usize>,
+    zones: SortedMap<Zone, usize>,
     /// The number of consecutive rounds in which this node has had a resize to propose.
     waited: usize,
     /// Whether an operator's order has arrived or taken effect since the last round. The policy then pauses, so that it
@@ -175,7 +175,7 @@ impl Scaling {
                 .map(|it| Orders::of(it.node, Order::Leave))
                 .unwrap_or_default();
         }
-        let mut sizes: BTreeMap<&Zone, usize> = BTreeMap::new();
+        let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
         let lacks_replicas = members.len() < placement.layout().n.into();
         let useful = idle_spares(placement, view).into_iter().filter(|&card| {
@@ -231,7 +231,7 @@ fn has_hints(placement: &Placement, view: &ClusterView) -> bool {
     view.keepers().all().any(|node| !view.is_down(node) || placement.layout().member(node).is_some())
 }
 
-fn zones_of(placement: &Placement) -> BTreeSet<&Zone> {
+fn zones_of(placement: &Placement) -> SortedSet<&Zone> {
     placement.layout().members().iter().map(|member| &member.site.zone).collect()
 }
 

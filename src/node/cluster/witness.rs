@@ -14,11 +14,11 @@
 //! Limitation: a copy goes undetected if the node reported none of the missing writes, or if every member that received
 //! such a report crashed before storing it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{Generation, NodeId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::disk::Disk;
 use crate::member::view::{Audience, ClusterView};
 use crate::node::cluster::testimony::{Mark, SINCE, Testimony};
@@ -43,11 +43,11 @@ pub struct Witness {
     /// The position that this node reports.
     reached: Option<Position>,
     /// The members that have yet to learn that this node has checked their marks.
-    checked: BTreeSet<NodeId>,
+    checked: SortedSet<NodeId>,
     /// The latest mark of each member that reports to this node.
-    marks: BTreeMap<NodeId, Mark>,
+    marks: SortedMap<NodeId, Mark>,
     /// The members whose latest marks are not in the log.
-    unsaved: BTreeSet<NodeId>,
+    unsaved: SortedSet<NodeId>,
     /// The number of gossip rounds for which `unsaved` has been waiting.
     waited: u8,
 }
@@ -98,12 +98,12 @@ impl Witness {
             runs.is_err().then(|| Mark { generation: identity.generation, position: store.appended() });
         let mut runs = runs.unwrap_or_default();
         runs.begin(identity, store.appended());
-        let ((from, to), mut marks) = (keyspace::marks_range(), BTreeMap::new());
+        let ((from, to), mut marks) = (keyspace::marks_range(), SortedMap::new());
         let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, value| {
             marks.extend(keyspace::decode_value::<(NodeId, Mark)>(value).ok());
             true
         });
-        for (node, _) in marks.extract_if(.., |&node, _| !is_member(node)) {
+        for node in marks.remove_if(|&node, _| !is_member(node)) {
             let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
         }
         let (checked, unsaved) = Default::default();

@@ -11,6 +11,7 @@
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
+use crate::base::sorted::OrderBy;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::route::{Route, all_write_demands};
@@ -31,7 +32,7 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
     let first = usable.first().copied();
     let overdue = probe_overdue(&usable, key, ctx);
     // Replicas that have only just been assigned the slot would only forward the write again.
-    usable.sort_by_key(|&node| {
+    usable.order_by_key(|&node| {
         let gains = route.placement.gains(node, route.slot);
         (tried.contains(&node), overdue.contains(&node), gains, ctx.responses.lag(node, ctx.now.mono))
     });
@@ -54,7 +55,7 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     let overdue = probe_overdue(&replicas, key, ctx);
     // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
     let is_ordinary = !route.placement.is_strong(key);
-    replicas.sort_by_key(|&node| {
+    replicas.order_by_key(|&node| {
         let is_fetching = is_ordinary && ctx.view.standing(node).transfer.is_some();
         (
             tried.contains(&node),

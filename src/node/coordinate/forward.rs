@@ -15,10 +15,10 @@
 //! the write with the highest hop count, which forbids the recipient to hand it back or pass it on.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 
 use crate::base::id::{Generation, NodeId, OpId, Zone};
 use crate::base::limits::PerReplica;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{Consistency, Options};
 use crate::node::context::Context;
@@ -145,7 +145,7 @@ impl Forward {
 /// The writes that this node has forwarded.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Forwards {
-    open: BTreeMap<OpId, Forward>,
+    open: SortedMap<OpId, Forward>,
 }
 
 impl Forwards {

@@ -2,12 +2,12 @@
 //! pages.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId, Slot};
 use crate::base::limits::SLOTS;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
@@ -33,7 +33,7 @@ const REPEAT_AFTER: Duration = Duration::from_millis(100);
 /// The listings that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Listings {
-    open: BTreeMap<OpId, OpenListing>,
+    open: SortedMap<OpId, OpenListing>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -41,10 +41,10 @@ struct OpenListing {
     tag: ClientTag,
     range: ListRange,
     /// The nodes that have not replied yet.
-    waits_for: BTreeSet<NodeId>,
+    waits_for: SortedSet<NodeId>,
     /// The nodes that are known to keep hints.
     keepers: Vec<NodeId>,
-    pages: BTreeMap<NodeId, KeyPage>,
+    pages: SortedMap<NodeId, KeyPage>,
     started: Instant,
     deadline: Instant,
     late: Instant,
@@ -72,7 +72,7 @@ impl Listings {
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
-        let (pages, started) = (BTreeMap::new(), ctx.now.mono);
+        let (pages, started) = (SortedMap::new(), ctx.now.mono);
         let listing = OpenListing { tag, range, waits_for: nodes, keepers, pages, started, deadline, late };
         listing.send(op, ctx);
         self.open.insert(op, listing);
@@ -188,7 +188,7 @@ impl OpenListing {
     fn merged(self, ctx: &Context) -> Listed {
         let end = (self.range.to, Bytes::default());
         let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
-        let (mut last, mut disputed) = (BTreeMap::<Place, _>::new(), BTreeSet::new());
+        let (mut last, mut disputed) = (SortedMap::<Place, _>::new(), SortedSet::new());
         for entry in self.pages.values().flat_map(|page| page.entries.iter().cloned()) {
             let (place, news) = ((slot_of(&entry.key), entry.key), (entry.stamp, entry.holds));
             if place < reached {
@@ -218,7 +218,7 @@ fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<No
     if known.is_empty() {
         return Vec::new();
     }
-    let targets: BTreeSet<NodeId> =
+    let targets: SortedSet<NodeId> =
         runs(placement, from, to).flat_map(|slot| placement.replicas(slot).iter().copied()).collect();
     let keepers = known.of(targets).into_iter().filter(|&node| ctx.responds(node));
     keepers.take(ctx.config.limits.keepers_asked).collect()
@@ -244,8 +244,8 @@ fn lacks_majority(
 
 /// Returns the end of the slot range that a page starting at `from` can cover, along with the range's usable replicas.
 /// Silent replicas are included, because a single late reply is enough to mark a node as silent.
-fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, BTreeSet<NodeId>), Rejection> {
-    let mut nodes = BTreeSet::new();
+fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, SortedSet<NodeId>), Rejection> {
+    let mut nodes = SortedSet::new();
     for slot in runs(placement, from, Slot(SLOTS)) {
         if let Some(short) = lacks_majority(placement, slot, |node| ctx.usable(node), ctx) {
             // Keys in the preceding slots can still be listed.

@@ -3,9 +3,8 @@
 //! During an outage, such keys can number in the millions. Ordinary passes leave them out, so that they do not delay
 //! the keys whose replicas are all up.
 
-use alloc::collections::BTreeSet;
-
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::WallTime;
 use crate::node::context::Context;
 
@@ -14,7 +13,7 @@ pub struct ExpiryBacklog {
     /// A lower bound on the index entries of the waiting keys.
     from: Option<WallTime>,
     /// The replicas for which they are waiting.
-    absent: BTreeSet<NodeId>,
+    absent: SortedSet<NodeId>,
     /// Whether the latest pass was over the backlog.
     had_turn: bool,
 }

@@ -1,12 +1,12 @@
 //! Tests of hinted hand-off.
 
 use super::*;
+use crate::base::sorted::SortedSet;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::node::testing::{Bench, ME, written};
 use crate::ring::history::History;
 use crate::ring::layout::Layout;
-use alloc::collections::BTreeSet;
 
 const PEER: NodeId = NodeId(2);
 const OP: OpId = OpId(5);
@@ -178,7 +178,7 @@ fn hints_for_nodes_that_lose_the_slot_go_to_all_new_replicas() {
     keep(&mut hints, &mut bench, NodeId(2), &key);
     keep(&mut hints, &mut bench, NodeId(3), &key);
     bench.act(|replica, ctx| hints.round(replica, ctx));
-    let to: BTreeSet<NodeId> = bench.sent().into_iter().map(|(to, _)| to).collect();
+    let to: SortedSet<NodeId> = bench.sent().into_iter().map(|(to, _)| to).collect();
     assert!(to.len() == 3 && to.iter().all(|&node| bench.placement.keeps(node, slot_of(&key))), "{to:?}");
 }
 

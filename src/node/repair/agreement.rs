@@ -4,9 +4,8 @@
 //! once each group of slots has matched at some point. Both replicas then have every write that either of them had when
 //! the pass began.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::repair::exchange::Exchange;
 use crate::repair::merkle::SLOTS_PER_GROUP;
@@ -20,9 +19,9 @@ const PASS_MAX: Duration = Duration::from_secs(600);
 pub struct Agreement {
     layout: LayoutId,
     /// For each replica, the start time of the current pass and a bitmask of the groups that have not matched yet.
-    open: BTreeMap<NodeId, (Instant, u128)>,
+    open: SortedMap<NodeId, (Instant, u128)>,
     /// For each replica, the start time of the last complete pass.
-    ended: BTreeMap<NodeId, Instant>,
+    ended: SortedMap<NodeId, Instant>,
 }
 
 impl Agreement {

@@ -3,9 +3,8 @@
 //! The repairs of a batch queue up ahead of client requests. After a long outage, each slot may need hundreds of
 //! repairs, so the size of a batch depends on how many the previous batch needed.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 use crate::node::context::Context;
 use crate::node::replica::Replica;
@@ -28,7 +27,7 @@ const NEARLY_ALL: usize = 16;
 
 /// The latest batch of each comparison that has further slots.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct BatchSizes(BTreeMap<NodeId, LastBatch>);
+pub struct BatchSizes(SortedMap<NodeId, LastBatch>);
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct LastBatch {

@@ -5,11 +5,11 @@
 //! delay, its hashes never match. After a while, the node therefore fetches the slots that still differ.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
@@ -36,14 +36,14 @@ pub struct Comparison {
     pub series: u32,
     pub began: Instant,
     /// For each replica, the groups of slots whose data may still differ (one bit per group).
-    left: BTreeMap<NodeId, u128>,
+    left: SortedMap<NodeId, u128>,
     /// The time at which this node last sent its hashes to the remaining replicas.
     asked: Option<Instant>,
     /// The time of the first reply that reported a difference, since the start or since a fetch has failed.
     differs_since: Option<Instant>,
     fetch: Option<Box<Transfer>>,
     /// The replicas that lacked one of this node's old writes during the fetch.
-    behind: BTreeSet<NodeId>,
+    behind: SortedSet<NodeId>,
     /// The log position that covers the compared data.
     position: Position,
 }
@@ -60,7 +60,7 @@ impl Comparison {
             asked: None,
             differs_since: None,
             fetch: None,
-            behind: BTreeSet::new(),
+            behind: SortedSet::new(),
             position,
         }
     }

@@ -4,8 +4,7 @@
 //! an outage from a bad sector. A repair during the outage would destroy everything that the other replicas cannot
 //! send: hints, promises, and writes that they have not received yet.
 
-use alloc::collections::BTreeMap;
-
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::storage::Suspect;
 
@@ -15,7 +14,7 @@ pub const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
 
 /// The damage of each table and the time at which it was first seen, by table number.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct DamageAge(BTreeMap<u64, (Suspect, Instant)>);
+pub struct DamageAge(SortedMap<u64, (Suspect, Instant)>);
 
 impl DamageAge {
     /// Records the present damage. A table's age restarts whenever its damage changes, so that a new outage does not

@@ -4,13 +4,14 @@
 //! the next comparison would find the same differences while the values were still on their way. Repairs are not
 //! acknowledged, so a ping follows every few of them, and its reply makes room for more.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::limits::BATCH_BYTES;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::message::{Message, NO_REPLY};
@@ -19,11 +20,11 @@ use crate::repair::allowance::Allowance;
 use crate::ring::token::slot_of;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Deliveries(BTreeMap<NodeId, Delivery>);
+pub struct Deliveries(SortedMap<NodeId, Delivery>);
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Delivery {
-    waiting: BTreeSet<Bytes>,
+    waiting: SortedSet<Bytes>,
     /// The unanswered pings, oldest first, each with its time and the bytes sent since the previous ping.
     pings: VecDeque<(OpId, Instant, usize)>,
     /// The bytes sent since the last ping.

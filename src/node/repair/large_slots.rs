@@ -4,10 +4,9 @@
 //! while clients write to the slot, some of its leaves differ in every round. Without a limit, these scans would
 //! saturate the replicas.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::Slot;
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::repair::merkle::LEAVES;
 
@@ -18,7 +17,7 @@ const PAUSE_PER_ENTRY: Duration = Duration::from_micros(8);
 
 /// The large slots, each with the time before which no further listing may start.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct LargeSlots(BTreeMap<Slot, Instant>);
+pub struct LargeSlots(SortedMap<Slot, Instant>);
 
 impl LargeSlots {
     /// Records that a page of a listing has scanned `entries` entries of `slot`.

@@ -11,11 +11,11 @@
 //! The list is kept on disk, because a restart begins a sweep. The source of a transfer also passes the list on,
 //! because the members that saw a node leave may all be replaced while it is away.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
 use crate::base::limits::MEMBERS_MAX;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::disk::Disk;
 use crate::node::context::Context;
@@ -33,7 +33,7 @@ const AWAITED_MIN: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Leavers {
-    nodes: BTreeMap<NodeId, Leaver>,
+    nodes: SortedMap<NodeId, Leaver>,
     /// The list on disk: each leaver, and whether it has hints.
     saved: Vec<(NodeId, bool)>,
 }

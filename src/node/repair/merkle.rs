@@ -1,10 +1,10 @@
 //! Merkle repair: in each round, this node compares its Merkle trees with those of one other replica. Each side then
 //! receives the versions it is missing ([`crate::repair::exchange`]).
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -26,7 +26,7 @@ pub struct MerkleRepair {
     /// possible, rather than with one random replica per round. In the meantime, the node keeps serving reads. If it
     /// had to wait for all replicas first, one replica that stayed down after a power cut would keep the others out of
     /// service.
-    tail_compared: Option<BTreeSet<NodeId>>,
+    tail_compared: Option<SortedSet<NodeId>>,
     large: LargeSlots,
     pub deliveries: Deliveries,
 }
@@ -34,7 +34,7 @@ pub struct MerkleRepair {
 impl MerkleRepair {
     pub fn new(is_tail_uncertain: bool) -> MerkleRepair {
         MerkleRepair {
-            tail_compared: is_tail_uncertain.then(BTreeSet::new),
+            tail_compared: is_tail_uncertain.then(SortedSet::new),
             large: LargeSlots::default(),
             deliveries: Deliveries::default(),
         }

@@ -35,11 +35,11 @@
 
 use core::ops::Range;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
@@ -74,7 +74,7 @@ pub struct Rebuild {
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
     /// The read errors that each source has reported.
-    errors: BTreeMap<NodeId, Streak>,
+    errors: SortedMap<NodeId, Streak>,
     /// The age of the errors that last caused slots to be postponed.
     errors_age: Duration,
     /// The earliest time at which this node requests the postponed slots again.
@@ -97,7 +97,7 @@ struct RebuildTask {
     /// The slots of a lost disk that this node has to request again, because a source has met read errors in them.
     postponed: SlotSet,
     /// The sources whose read errors have lasted too long to wait for them any further.
-    failing: BTreeSet<NodeId>,
+    failing: SortedSet<NodeId>,
     /// The replicas that were absent when all slots were last checked. Together with the received data, this list
     /// determines which slots are complete.
     checked: Option<Vec<NodeId>>,
@@ -405,7 +405,7 @@ impl RebuildTask {
         let borders = placement.runs().map(|run| run.start).chain(self.transfer.compared().borders());
         let mut borders: Vec<u16> =
             borders.filter(|at| slots.contains(at)).chain([slots.start, slots.end]).collect();
-        borders.sort();
+        borders.order();
         borders.dedup();
         borders.windows(2).map(|pair| pair[0]..pair[1]).collect()
     }

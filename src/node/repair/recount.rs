@@ -7,10 +7,10 @@
 //! unusable, computes all its trees in small steps. Reads and writes do not need the trees, but comparisons, sweeps and
 //! incoming transfers must wait for them.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::id::Slot;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -29,13 +29,13 @@ pub struct Recount {
     /// The damaged tables whose unreadable keys are missing from the trees.
     left_out: Vec<Suspect>,
     /// The slots whose trees have to be recomputed.
-    slots: BTreeSet<Slot>,
+    slots: SortedSet<Slot>,
 }
 
 impl Recount {
     /// Creates a recount for `left_out`, the damage found while the trees were being built.
     pub fn new(left_out: Vec<Suspect>) -> Recount {
-        Recount { left_out, slots: BTreeSet::new() }
+        Recount { left_out, slots: SortedSet::new() }
     }
 
     /// Recomputes the trees for the next run of consecutive slots that are no longer damaged. Until a tree is

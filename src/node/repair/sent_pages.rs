@@ -4,9 +4,8 @@
 //! meantime. A ping therefore follows each large page. The source does not repeat the page until the reply shows that
 //! the page has left the link, and the reply's delay determines the size of later pages.
 
-use alloc::collections::BTreeMap;
-
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -17,7 +16,7 @@ use crate::repair::exchange::Exchange;
 use crate::repair::refetch::Part;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct SentPages(BTreeMap<NodeId, PageRecipient>);
+pub struct SentPages(SortedMap<NodeId, PageRecipient>);
 
 #[derive(Clone, Debug, Default, Hash)]
 struct PageRecipient {

@@ -9,11 +9,11 @@
 //! In both cases, the node merely merges the source's state for the key: an empty set with the source's floor. A table
 //! repair collects all pages before it stores any, and then does the same with their [`Absences`].
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -83,7 +83,7 @@ pub fn purge(
 
 /// The claims that the sources have made about the pages that this node has stored in one pass.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct SourceFloors(BTreeMap<NodeId, SourceFloor>);
+pub struct SourceFloors(SortedMap<NodeId, SourceFloor>);
 
 #[derive(Clone, Debug, Hash)]
 struct SourceFloor {
@@ -154,7 +154,7 @@ fn above(series: u32, siblings: &Siblings) -> Siblings {
 
 /// The pages of a table repair that have come with a claim, each with its range and its keys.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Absences(Vec<(Part, PageFloor, BTreeSet<Bytes>)>);
+pub struct Absences(Vec<(Part, PageFloor, SortedSet<Bytes>)>);
 
 impl Absences {
     pub fn note(&mut self, page: &Content, floor: PageFloor) {

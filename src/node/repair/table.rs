@@ -33,11 +33,11 @@
 //! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
 //! cannot serve the damaged keys.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
@@ -299,7 +299,7 @@ impl TableRepairTask {
         let me = ctx.me();
         let parts = has_sources(&suspect, me, placement).then(|| parts(&suspect))?;
         let slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
-        let replicas: BTreeSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
+        let replicas: SortedSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
         Some(TableRepairTask {
             tag: ctx.begin_question(),

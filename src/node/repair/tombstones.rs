@@ -29,11 +29,11 @@
 //! While a member is down, the sweep has to wait, because that member may still hold an old value or the only copy of a
 //! write. The tombstones stay until the member returns or has been removed from the cluster.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::types::part::TypedPart;
 use crate::member::gossip::SweepProgress;
@@ -390,7 +390,7 @@ pub fn laggards(
     view: &ClusterView,
     is_usable: impl Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
-    let nodes: BTreeMap<_, _> =
+    let nodes: SortedMap<_, _> =
         participants(placement, leavers, view).map(|node| (node, view.standing(node).sweep)).collect();
     let newest = nodes.values().map(|progress| progress.numbered).max().unwrap_or(0);
     let stages_left = |&SweepProgress { numbered, delivered, compared, known }: &SweepProgress| {

@@ -16,13 +16,13 @@
 //! The node keeps one request outstanding per source. It pauses between pages if client requests slow down or its own
 //! disk cannot keep up.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::limits::{PerReplica, SLOTS};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
@@ -82,7 +82,7 @@ pub struct Transfer {
 struct Pass {
     /// Identifies this pass's pages. A delayed page from another pass may omit different slots.
     id: OpId,
-    sources: BTreeMap<NodeId, TransferSource>,
+    sources: SortedMap<NodeId, TransferSource>,
     refetch: Refetch,
 }
 
@@ -126,7 +126,7 @@ fn choose(mut able: PerReplica<(NodeId, u8)>, first: Slot) -> Option<NodeId> {
 }
 
 impl Pass {
-    fn new(sources: BTreeMap<NodeId, TransferSource>, ctx: &mut Context) -> Pass {
+    fn new(sources: SortedMap<NodeId, TransferSource>, ctx: &mut Context) -> Pass {
         // Pages go straight to the store, so the refetch holds no data.
         let refetch = Refetch::new([everything()].into(), sources.keys().copied().collect(), 0);
         Pass { id: ctx.begin_question(), sources, refetch }
@@ -143,7 +143,7 @@ impl Pass {
 impl Transfer {
     /// Prepares to transfer each of this node's slots for which `is_wanted` returns true.
     pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
-        let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
+        let [mut one, mut all] = [const { SortedMap::<NodeId, TransferSource>::new() }; 2];
         let (me, mut borders, mut previous) = (ctx.me(), Vec::new(), None);
         for run in placement.runs().filter(|run| placement.owns(me, Slot(run.start))) {
             let first = Slot(run.start);

@@ -5,11 +5,11 @@
 //! because only the copy pass of a [transfer](crate::node::repair::transfer) ingests keys, and the comparison that
 //! follows fetches whatever is still missing.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::Slot;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::disk::Disk;
 use crate::node::replica::fingerprint::fingerprint;
@@ -32,9 +32,9 @@ struct Staged {
     /// The Merkle trees of the keys that will become visible.
     forest: Forest,
     /// The engine keys that have been written since they were collected.
-    overtaken: BTreeSet<Bytes>,
+    overtaken: SortedSet<Bytes>,
     /// The sizes of the tables that the batch would make the engine rewrite, by file number.
-    rewritten: BTreeMap<u64, u64>,
+    rewritten: SortedMap<u64, u64>,
 }
 
 impl Ingestion {

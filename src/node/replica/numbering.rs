@@ -12,12 +12,11 @@
 //! writes. The other nodes would then treat these writes as deleted. Until its peers confirm that they know of no later
 //! run, the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot, SERIES_MAX, base_beyond_sweeps, base_of_series, next_base};
@@ -47,9 +46,9 @@ pub struct Numbering {
     sure_since: u32,
     /// The nodes that know of neither a later run of this node nor another run with the same generation count. If this
     /// set contains all other replicas of a key, this node's disk cannot be an old copy that lacks writes to the key.
-    confirmed_by: BTreeSet<NodeId>,
+    confirmed_by: SortedSet<NodeId>,
     /// The nodes in `confirmed_by` that have also sent gossip.
-    heard_from: BTreeSet<NodeId>,
+    heard_from: SortedSet<NodeId>,
     /// The layout that has just admitted this node; `None` once the node is sure of its series again.
     admitted: Option<LayoutId>,
     /// Whether enough nodes have confirmed the current run to prove that the node's series has not been swept.
@@ -64,13 +63,13 @@ pub struct Numbering {
     /// `None` unless the node's first writes to some keys may have been lost in a crash; otherwise, the replicas whose
     /// keys the node has since received in full. Unless the node queries the other replicas before its next write to
     /// such a key, the key gets a second actor, which is safe but lengthens the key's clock.
-    restored_by: Option<BTreeSet<NodeId>>,
+    restored_by: Option<SortedSet<NodeId>>,
     loss: Option<OwnLoss>,
     /// The last stamp that this node assigned to a write.
     last_stamp: WallTime,
     /// For each key, the last dot that this node assigned as a stand-in. An entry is removed when the node no longer
     /// keeps a hint for the key.
-    as_stand_in: BTreeMap<Bytes, Dot>,
+    as_stand_in: SortedMap<Bytes, Dot>,
     pub(in crate::node) guest_writes: GuestWrites,
 }
 
@@ -110,17 +109,17 @@ impl Numbering {
             sure_above: base_of_series(identity.sure_since, 0),
             sure_since: identity.sure_since,
             epochs,
-            confirmed_by: BTreeSet::new(),
-            heard_from: BTreeSet::new(),
+            confirmed_by: SortedSet::new(),
+            heard_from: SortedSet::new(),
             admitted: None,
             is_current: false,
             looks_since: None,
             interim_base,
             has_dropped: identity.generation.count > 1,
-            restored_by: (identity.sure_since > 1).then(BTreeSet::new),
+            restored_by: (identity.sure_since > 1).then(SortedSet::new),
             loss: None,
             last_stamp: WallTime::default(),
-            as_stand_in: BTreeMap::new(),
+            as_stand_in: SortedMap::new(),
             guest_writes: GuestWrites::default(),
         }
     }
@@ -241,7 +240,7 @@ impl Numbering {
     /// Records that the last run ended in a crash, so the disk may be missing some of the node's own earlier writes.
     pub fn crashed(&mut self) {
         (self.sure_above, self.sure_since) = (self.base, self.series());
-        self.restored_by = Some(BTreeSet::new());
+        self.restored_by = Some(SortedSet::new());
         self.loss = self.loss.max(Some(OwnLoss::Possible));
     }
 

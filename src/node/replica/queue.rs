@@ -3,10 +3,11 @@
 //!
 //! Every acknowledgement of durable data passes through this queue.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
 use crate::base::id::NodeId;
 use crate::base::invariant::{Broken, holds};
+use crate::base::sorted::SortedMap;
 use crate::node::message::Message;
 use crate::storage::Position;
 
@@ -22,7 +23,7 @@ pub struct Pending {
 pub struct DurableQueue {
     waiting: VecDeque<(Position, Pending)>,
     /// The number of queued replies per recipient.
-    shares: BTreeMap<NodeId, u32>,
+    shares: SortedMap<NodeId, u32>,
 }
 
 impl DurableQueue {

@@ -6,6 +6,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::OrderBy;
 use crate::base::time::Instant;
 use crate::node::look::Look;
 use crate::ring::placement::Placement;
@@ -60,7 +61,7 @@ impl Topology {
             let mut listed = BTreeSet::new();
             replicas.retain(|&place| listed.insert(place));
             // The sort is stable, so clients return to their original replica once it responds again.
-            replicas.sort_by_key(|&place| !members[place].responds);
+            replicas.order_by_key(|&place| !members[place].responds);
             replicas
         };
         // Some clients ask for the topology on every web request, so the work is done per run instead of per slot.

@@ -15,6 +15,7 @@ use std::string::{String, ToString};
 use std::time::Duration;
 use std::vec::Vec;
 
+use crate::base::sorted::OrderBy;
 use crate::real::host::socket::{self, Stream};
 
 /// The timeout for a lookup. The system's resolver needs five seconds to skip each name server that is down.
@@ -62,7 +63,8 @@ impl Name {
         }
         let mut addresses = if let Ok(found) = prompt { found } else { lookup.await }?;
         if let Some(left) = self.left {
-            addresses.sort_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));
+            addresses
+                .order_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));
         }
         let mut failure = io::Error::other("the name has no address");
         for address in addresses {

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::base::codec::{decode, encode};
+use crate::base::sorted::SortedMap;
 use crate::repair::compare::{Difference, compare};
 use crate::repair::merkle::leaf_of;
 use crate::repair::page::Listing;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec;
 use proptest::prelude::*;
 
@@ -14,7 +15,7 @@ const LAYOUT: u64 = 4;
 /// An in-memory replica that stores a digest for each key. When two digests are merged, the larger one wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Replica {
-    stored: BTreeMap<Bytes, u128>,
+    stored: SortedMap<Bytes, u128>,
     forest: Forest,
 }
 

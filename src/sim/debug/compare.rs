@@ -3,13 +3,13 @@
 //! A field-by-field comparison, like the one used for twins, would bury these differences in noise from timers and
 //! buffers.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use super::show;
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::sim::explain::watched;
 use crate::sim::report::stats::Classes;
 use crate::sim::report::story;
@@ -46,7 +46,7 @@ fn line(name: &str, old: &str, new: &str) -> Option<String> {
 
 /// Compares the data for every key that clients have accessed. Only nodes running in both worlds are compared.
 fn data(old: &World, new: &World) -> Vec<String> {
-    let keys: BTreeSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
+    let keys: SortedSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
     let hosts =
         (1..).zip(old.hosts().iter().zip(new.hosts())).filter(|(_, (old, new))| old.is_up() && new.is_up());
     let changes = keys.into_iter().flat_map(|key| {

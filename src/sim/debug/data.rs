@@ -1,6 +1,5 @@
 //! The debugger's answers as JSON, for scripts. Nodes are numbered from 1, as in a history.
 
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use serde_json::{Value, json};
@@ -9,6 +8,7 @@ use super::session::Session;
 use super::show;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
@@ -192,7 +192,7 @@ fn event(world: &World, at: Instant, event: &Event) -> Value {
 
 /// Both clusters, and each copy that differs on a node that runs in both.
 pub fn differences(old: &World, new: &World) -> Value {
-    let keys: BTreeSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
+    let keys: SortedSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
     let mut copies = Vec::new();
     for key in keys {
         for (was, is) in old.hosts().iter().zip(new.hosts()).filter(|(was, is)| was.is_up() && is.is_up()) {

@@ -5,7 +5,6 @@
 
 use core::mem;
 use std::boxed::Box;
-use std::collections::BTreeMap;
 use std::format;
 use std::panic::resume_unwind;
 use std::string::String;
@@ -14,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec::Vec;
 
 use super::show;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::sim::drive::conclude::is_undamaged;
 use crate::sim::drive::heal::{ASK_EVERY, has_recovered};
@@ -73,7 +73,7 @@ pub struct Session {
     now: Simulation,
     /// A description of the last event.
     last: Option<String>,
-    copies: BTreeMap<u64, Snapshot>,
+    copies: SortedMap<u64, Snapshot>,
     copy_every: u64,
     /// A snapshot from shortly before the target of the last long jump. It is kept because the next move is often a
     /// small step back.
@@ -86,7 +86,7 @@ pub struct Session {
 impl Session {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Session {
         let now = begin(scenario, seed);
-        let copies = BTreeMap::from([(0, Snapshot::of(&now))]);
+        let copies = SortedMap::from([(0, Snapshot::of(&now))]);
         Session {
             interrupt: Arc::default(),
             now,

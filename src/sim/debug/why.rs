@@ -1,6 +1,5 @@
 //! Lists the events that led to a state. To find them, the session replays the run from the beginning.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::iter::successors;
 use std::string::String;
@@ -12,6 +11,7 @@ use super::condition::Condition;
 use super::session::Session;
 use super::{Reply, show};
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
 use crate::sim::explain::causes::Causes;
@@ -51,7 +51,7 @@ fn draw(rows: &[Row], width: usize) -> String {
     // A long diagram keeps its beginning and its faults as well as its end.
     let kept =
         rows.iter().enumerate().filter(|(place, row)| *place < ROWS_MAX / 2 || row.kind == Kind::Fault);
-    let kept: BTreeMap<u64, char> = kept.map(|(_, row)| (row.event, ' ')).collect();
+    let kept: SortedMap<u64, char> = kept.map(|(_, row)| (row.event, ' ')).collect();
     Diagram::new(&rows, &kept, ROWS_MAX / 2).text(width)
 }
 
@@ -157,7 +157,7 @@ pub fn down(
     let decisive = rows.iter().rfind(|row| row.to == to && row.facts.contains(&Fact::MemberDown.name()));
     let shown = [&rows[last]].into_iter().chain(suspicions).chain(faults).chain(decisive);
     let mut shown: Vec<Row> = shown.cloned().collect();
-    shown.sort_by_key(|row| row.event);
+    shown.order_by_key(|row| row.event);
     shown.dedup();
     let when = if condition.holds() { "since" } else { "no longer true; it last became true at" };
     let text = format!("{when} event #{event}\n{}", draw(&shown, width));

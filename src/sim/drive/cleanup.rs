@@ -3,11 +3,11 @@
 //! A sweep that never ends loses no data and fails no request, so no other check would notice it. This check lets a
 //! copy of the recovered world run on without clients until its members have removed all leftovers.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::causal::register;
 use crate::causal::siblings::Siblings;
@@ -24,7 +24,7 @@ pub fn check(recovered: &mut Simulation, within: Duration) -> Check {
 fn wait(simulation: &mut Simulation, within: Duration) -> Check {
     let began = simulation.world.now();
     let keys = simulation.world.history().iter().map(|operation| &operation.key);
-    let keys: Vec<Bytes> = keys.collect::<BTreeSet<_>>().into_iter().cloned().collect();
+    let keys: Vec<Bytes> = keys.collect::<SortedSet<_>>().into_iter().cloned().collect();
     let (mut waited, mut findings) = (Duration::ZERO, Findings::default());
     loop {
         let first = first_leftover(simulation, &keys, within);

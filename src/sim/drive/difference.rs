@@ -121,7 +121,7 @@ fn value(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
+    use crate::base::sorted::SortedMap;
 
     #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
     struct Number(u64);
@@ -135,8 +135,8 @@ mod tests {
     #[derive(Clone, Debug)]
     struct Outer {
         list: Vec<Inner>,
-        by_number: BTreeMap<Number, Inner>,
-        by_name: BTreeMap<&'static str, Vec<u8>>,
+        by_number: SortedMap<Number, Inner>,
+        by_name: SortedMap<&'static str, Vec<u8>>,
         last: Number,
     }
 
@@ -144,8 +144,8 @@ mod tests {
         let inner = |name| Inner { name, deep: Some((1, 2)) };
         Outer {
             list: std::vec![inner("a"), inner("b"), inner("c")],
-            by_number: BTreeMap::from([(Number(5), inner("x")), (Number(7), inner("y"))]),
-            by_name: BTreeMap::from([("k1", std::vec![1, 2]), ("k2", std::vec![3])]),
+            by_number: SortedMap::from([(Number(5), inner("x")), (Number(7), inner("y"))]),
+            by_name: SortedMap::from([("k1", std::vec![1, 2]), ("k2", std::vec![3])]),
             last: Number(9),
         }
     }

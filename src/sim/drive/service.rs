@@ -8,12 +8,12 @@
 //! If the run used registers, the clients must also be able to change the first few of them. A register can be stuck
 //! even if its replicas agree, for example because of a promise that no proposer can outbid.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
@@ -62,7 +62,7 @@ fn serve(simulation: &mut Simulation) -> Check {
             ..plan
         });
     }
-    let (mut unserved, mut changed): (BTreeSet<(usize, bool)>, BTreeSet<Bytes>) = Default::default();
+    let (mut unserved, mut changed): (SortedSet<(usize, bool)>, SortedSet<Bytes>) = Default::default();
     let mut until = began;
     while until < began + WITHIN {
         until += LOOK_EVERY;
@@ -92,7 +92,7 @@ fn serve(simulation: &mut Simulation) -> Check {
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
     let tried = simulation.world.history()[earlier..].iter().filter(|operation| operation.is_strong);
-    for key in tried.map(|operation| &operation.key).collect::<BTreeSet<_>>() {
+    for key in tried.map(|operation| &operation.key).collect::<SortedSet<_>>() {
         if !changed.contains(key) {
             let text = format!("no change to {key:?} succeeded within {WITHIN} of recovery");
             findings.add(|| Finding::new("register-stuck", text).key(key).at(began));

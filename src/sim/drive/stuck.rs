@@ -1,12 +1,12 @@
 //! Explains why a calm cluster does not recover. The explanation lists outstanding requests, undelivered hints, slots
 //! whose replicas differ, and each affected node's view of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::node::outlook::Outlook;
 use crate::repair::merkle::LEAVES;
 use crate::ring::token::slot_of;
@@ -35,8 +35,8 @@ pub fn is_at_rest(world: &World) -> bool {
 pub fn explain(world: &World) -> Vec<Finding> {
     let probe = probe(world);
     let nodes: Vec<&Core> = running(world).collect();
-    let outlooks: BTreeMap<NodeId, Outlook> = nodes.iter().map(|node| (node.id(), node.outlook())).collect();
-    let mut concerned = BTreeSet::new();
+    let outlooks: SortedMap<NodeId, Outlook> = nodes.iter().map(|node| (node.id(), node.outlook())).collect();
+    let mut concerned = SortedSet::new();
     let mut reasons = Vec::new();
     let mut add = |finding: Finding| reasons.push(Finding { check: "stuck", ..finding }.at(world.now()));
     for outlook in outlooks.values() {
@@ -148,7 +148,7 @@ fn keys_apart(probe: &Probe, slot: Slot, one: NodeId, other: NodeId) -> String {
 }
 
 /// Describes what node `by` believes about node `of`, if that belief prevents the two nodes from comparing data.
-fn doubt(outlooks: &BTreeMap<NodeId, Outlook>, by: NodeId, of: NodeId) -> Option<String> {
+fn doubt(outlooks: &SortedMap<NodeId, Outlook>, by: NodeId, of: NodeId) -> Option<String> {
     match outlooks.get(&by)?.belief(of) {
         Some(belief) if belief.suspected || belief.down => Some(format!("{by} believes {belief}")),
         Some(_) => None,

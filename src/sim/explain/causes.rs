@@ -4,9 +4,10 @@
 //! when an input arrives, the input is queued. The input's effects are then attributed to the event that delivered it,
 //! not to the event that kept the CPU busy.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::vec::Vec;
 
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 
@@ -17,11 +18,11 @@ pub struct Causes {
     scheduled: Vec<u64>,
     causes: Vec<Option<u64>>,
     /// The events that start a causal chain: client requests and node deadlines.
-    origins: BTreeSet<u64>,
+    origins: SortedSet<u64>,
     /// For each host, the events that delivered the inputs in its queue.
     waiting: Vec<VecDeque<u64>>,
     /// Maps each event whose input was queued to the event in which the node processed that input.
-    steps: BTreeMap<u64, u64>,
+    steps: SortedMap<u64, u64>,
 }
 
 impl Causes {
@@ -96,7 +97,7 @@ mod tests {
                     [expect]\nidle = true\n";
         let scenario = Arc::new(Scenario::read(text, "busy").expect("a scenario"));
         let mut causes = Causes::default();
-        let (mut requests, mut answers, mut waited) = (BTreeMap::new(), 0, 0);
+        let (mut requests, mut answers, mut waited) = (SortedMap::new(), 0, 0);
         run_told(scenario, 3, false, &mut |_| {}, &mut |world| {
             causes.note(world);
             let number = world.events() + 1;

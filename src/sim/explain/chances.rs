@@ -4,12 +4,12 @@
 //! [needed](super::needed). Instead, the explanation shows where the node should have acted.
 
 use core::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use serde::Serialize;
 
 use super::record::{Kind, Lane, Row};
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 
 /// The maximum number of missed chances in an explanation.
 const CHANCES_MAX: usize = 4;
@@ -24,10 +24,10 @@ pub struct Chance {
 
 /// Returns, in order, the chances that were missed on every occasion since the last request or fault. Only steps that
 /// involve one of the `stuck` nodes count. If there are too many missed chances, only the most frequent are kept.
-pub fn missed(rows: &[Row], stuck: &BTreeSet<Lane>) -> Vec<Chance> {
+pub fn missed(rows: &[Row], stuck: &SortedSet<Lane>) -> Vec<Chance> {
     let calm = rows.iter().rposition(|row| matches!(row.kind, Kind::Request | Kind::Fault));
     let is_involved = |row: &Row| [row.from, row.to].iter().flatten().any(|lane| stuck.contains(lane));
-    let mut steps: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
+    let mut steps: SortedMap<_, Vec<&Row>> = SortedMap::new();
     for row in &rows[calm.map_or(0, |place| place + 1)..] {
         if row.is_chance && row.kind != Kind::Lost && is_involved(row) {
             steps.entry((row.from, row.to, &row.what)).or_default().push(row);
@@ -37,9 +37,9 @@ pub fn missed(rows: &[Row], stuck: &BTreeSet<Lane>) -> Vec<Chance> {
     let missed = steps.into_values().filter(|rows| rows.len() > 1 && rows.iter().all(|row| row.is_idle));
     let chance = |rows: Vec<&Row>| Some(Chance { event: rows.last()?.event, times: rows.len() });
     let mut missed: Vec<Chance> = missed.filter_map(chance).collect();
-    missed.sort_by_key(|chance| Reverse((chance.times, chance.event)));
+    missed.order_by_key(|chance| Reverse((chance.times, chance.event)));
     missed.truncate(CHANCES_MAX);
-    missed.sort_by_key(|chance| chance.event);
+    missed.order_by_key(|chance| chance.event);
     missed
 }
 

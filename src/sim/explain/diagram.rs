@@ -6,12 +6,12 @@
 //!  * #99 2.000902s │     ●────▶│    store 1 → n2 has 1
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use super::record::{Kind, Lane, Row};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::report::{story, wrap};
 
 /// The largest and the smallest distance between adjacent participants, in columns.
@@ -29,13 +29,13 @@ pub struct Diagram<'a> {
     /// The rows to show, each with the number of rows omitted before it.
     pub rows: Vec<(usize, &'a Row)>,
     /// The events on which the failure depends, each with its mark.
-    pub marks: &'a BTreeMap<u64, char>,
+    pub marks: &'a SortedMap<u64, char>,
 }
 
 impl<'a> Diagram<'a> {
     /// Selects the faults, the rows that involve the key, and the rows that the failure depends on. If there are more
     /// than `most` rows, only the last `most` rows and those that the failure depends on are kept.
-    pub fn new(rows: &'a [Row], marks: &'a BTreeMap<u64, char>, most: usize) -> Diagram<'a> {
+    pub fn new(rows: &'a [Row], marks: &'a SortedMap<u64, char>, most: usize) -> Diagram<'a> {
         let is_shown = |row: &Row| row.concerns_key || marks.contains_key(&row.event);
         let surplus = rows.iter().filter(|row| is_shown(row)).count().saturating_sub(most);
         let (mut shown, mut seen, mut skipped) = (Vec::new(), 0, 0);
@@ -49,7 +49,7 @@ impl<'a> Diagram<'a> {
             }
         }
         let lanes = shown.iter().flat_map(|(_, row)| [row.from, row.to]).flatten();
-        let lanes: BTreeSet<Lane> = lanes.collect();
+        let lanes: SortedSet<Lane> = lanes.collect();
         Diagram { lanes: lanes.into_iter().collect(), rows: shown, marks }
     }
 
@@ -161,7 +161,7 @@ mod tests {
         let rows: Vec<Row> = (1..12)
             .map(|node| row(node.into(), Kind::Frame, Lane::Client(18), Lane::Node(node), what))
             .collect();
-        let marks = BTreeMap::new();
+        let marks = SortedMap::new();
         for (width, part) in
             [(120, "c18  n1   n2"), (80, "\n                          n1  n3"), (40, "c18 ▶ n11")]
         {
@@ -179,7 +179,7 @@ mod tests {
             row(3, Kind::Lost, two, one, "stored"),
         ];
         rows[1].changes.push("n2 has 1".into());
-        let marks = BTreeMap::from([(2, '*')]);
+        let marks = SortedMap::from([(2, '*')]);
         let text = Diagram::new(&rows, &marks, 9).text(100);
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
         assert_eq!(lines[0].trim(), "c0    n1    n2");

@@ -1,7 +1,6 @@
 //! [`Explanation`]: everything that `kvsim explain` discovers about a failure.
 
 use core::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::sync::Arc;
@@ -18,6 +17,7 @@ use super::outage::Outage;
 use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
 use super::{drawing, narrative};
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::node::fact::Fact;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
@@ -141,7 +141,7 @@ impl<'a> Explanation<'a> {
 
     /// Explains each fact that the diagram names.
     fn glossary(&self) -> Vec<String> {
-        let named: BTreeSet<&str> =
+        let named: SortedSet<&str> =
             self.diagram().rows.iter().flat_map(|(_, row)| row.facts.iter().copied()).collect();
         let facts = Fact::ALL.iter().filter(|fact| named.contains(fact.name()));
         facts.map(|fact| format!("{}: {}", fact.name(), fact.about())).collect()
@@ -197,7 +197,7 @@ impl<'a> Explanation<'a> {
         let story = narrative::tell(&self.diagram()).into_iter().map(|one| (one.event, one.text));
         let passing = self.nearest.as_ref().map(|nearest| {
             drawing::svg(
-                &Diagram::new(&nearest.rows, &BTreeMap::new(), ROWS_MAX),
+                &Diagram::new(&nearest.rows, &SortedMap::new(), ROWS_MAX),
                 "The passing run",
                 "passing",
             )
@@ -332,8 +332,8 @@ fn causes(needed: &Needed) -> String {
 
 /// Returns the successful operations that show the failure: those that the finding names, or else all those on its key.
 /// Each is identified by its client and its position among that client's operations, because a change moves its start.
-fn witnesses(ended: &Ended, finding: Option<&Finding>) -> BTreeSet<(u32, usize)> {
-    let Some(finding) = finding else { return BTreeSet::new() };
+fn witnesses(ended: &Ended, finding: Option<&Finding>) -> SortedSet<(u32, usize)> {
+    let Some(finding) = finding else { return SortedSet::new() };
     let is_witness = |one: &Operation| match finding.operations.is_empty() {
         true => Some(&one.key) == finding.key.as_ref(),
         false => {
@@ -354,7 +354,7 @@ fn in_flight(mut later: Vec<Row>, last: u64, causes: &Causes) -> Vec<Row> {
 }
 
 /// Returns the nodes named by the failed checks, ignoring findings that only report a node's beliefs.
-fn stuck_nodes(ended: &Ended) -> BTreeSet<Lane> {
+fn stuck_nodes(ended: &Ended) -> SortedSet<Lane> {
     let findings = ended.checks.iter().filter(|check| !check.ok).flat_map(|check| &check.findings);
     let nodes = findings.filter(|finding| finding.kind != "beliefs").flat_map(|finding| &finding.nodes);
     nodes.filter_map(|&node| Some(Lane::Node(host_of(node)? as u32 + 1))).collect()
@@ -373,14 +373,14 @@ fn show_chances(rows: &mut [Row], chances: &[Chance]) {
 /// Lists the frames that the nodes exchange after the last request or fault. If a cluster does not recover because a
 /// node fails to act, no event is to blame, but this list shows what is missing.
 fn last_frames(rows: &[Row]) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: SortedMap<&str, usize> = SortedMap::new();
     let last = rows.iter().rfind(|row| matches!(row.kind, Kind::Request | Kind::Fault));
     let last = last.map_or(0, |row| row.event);
     for row in rows.iter().filter(|row| row.event > last && row.kind == Kind::Frame) {
         *counts.entry(&row.what).or_default() += 1;
     }
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
-    counts.sort_by_key(|(_, count)| Reverse(*count));
+    counts.order_by_key(|(_, count)| Reverse(*count));
     let others = counts.split_off(counts.len().min(FRAMES_MAX));
     let mut listed: Vec<String> = counts.iter().map(|(what, count)| format!("{count} × {what}")).collect();
     listed.push(match others.iter().map(|(_, count)| count).sum::<usize>() {
@@ -408,7 +408,7 @@ fn legend(text: &str) -> Option<&'static str> {
 /// Shows each event in which a node first reports a fact, such as a flush or a suspicion, even if the event does not
 /// involve the key. Cluster startup and requests for other keys are excluded.
 fn show_new_facts(rows: &mut [Row]) {
-    let mut known = BTreeSet::new();
+    let mut known = SortedSet::new();
     for row in rows.iter_mut().skip_while(|row| !matches!(row.kind, Kind::Request | Kind::Fault)) {
         if row.is_routine || matches!(row.kind, Kind::Job | Kind::Sync | Kind::Change) {
             row.concerns_key |= row.facts.iter().filter(|fact| known.insert((row.to, **fact))).count() > 0;

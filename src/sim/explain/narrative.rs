@@ -1,6 +1,5 @@
 //! Summarises the most important events of a [`Diagram`] in a few sentences.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -10,6 +9,7 @@ use serde::Serialize;
 use super::diagram::Diagram;
 use super::needed::{LOSS, MISSED, OMITTED, SENDER};
 use super::record::{Kind, Row};
+use crate::base::sorted::{OrderBy, SortedSet};
 
 const SENTENCES_MAX: usize = 12;
 /// The number of faults that take precedence over requests and data.
@@ -27,15 +27,16 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     let mut rows: Vec<_> =
         rows.filter_map(|(place, (_, row))| Some((weight(diagram, row)?, place, *row))).collect();
     // A lost frame is often resent and lost again. Only the first loss is reported.
-    let mut lost = BTreeSet::new();
+    let mut lost = SortedSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
     rows.dedup_by(|(.., row), (.., earlier)| {
         row.kind == Kind::Frame && !row.carries_data && sentence(diagram, row) == sentence(diagram, earlier)
     });
     let mut faults: Vec<_> =
         rows.iter_mut().filter(|(weight, _, row)| *weight == 4 && row.changed.is_empty()).collect();
-    faults
-        .sort_by_key(|(_, place, row)| (diagram.mark(row) == Some(OMITTED), !row.changes.is_empty(), *place));
+    faults.order_by_key(|(_, place, row)| {
+        (diagram.mark(row) == Some(OMITTED), !row.changes.is_empty(), *place)
+    });
     faults.into_iter().rev().skip(FAULTS_FIRST).for_each(|(weight, ..)| *weight = 2);
     // A loss begins with the first removal and is complete with the last.
     let mut removals = rows.iter_mut().filter(|(.., row)| row.removes);
@@ -43,11 +44,11 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     // Ties are broken in favour of the row closer to the failure. Earlier responses are dropped first, because they
     // mean nothing without their requests.
     let last = rows.iter().rfind(|(.., row)| row.kind == Kind::Response).map(|(_, place, _)| *place);
-    rows.sort_by_key(|(weight, place, row)| {
+    rows.order_by_key(|(weight, place, row)| {
         (*weight, row.kind != Kind::Response || Some(*place) == last, *place)
     });
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
-    rows.sort_by_key(|(_, place, _)| *place);
+    rows.order_by_key(|(_, place, _)| *place);
     rows.into_iter().map(|(.., row)| Sentence { event: row.event, text: sentence(diagram, row) }).collect()
 }
 
@@ -95,7 +96,7 @@ fn sentence(diagram: &Diagram, row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use crate::base::sorted::SortedMap;
 
     use super::*;
     use crate::base::time::Instant;
@@ -109,7 +110,7 @@ mod tests {
         let mut rows: Vec<Row> = (0..200).map(row).collect();
         rows[3].kind = Kind::Fault;
         (rows[4].kind, rows[5].kind) = (Kind::Lost, Kind::Lost);
-        let story = tell(&Diagram::new(&rows, &BTreeMap::from([(7, '*')]), 200));
+        let story = tell(&Diagram::new(&rows, &SortedMap::from([(7, '*')]), 200));
         let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
         assert_eq!(events, [3, 4, 7].into_iter().chain(191..200).collect::<Vec<u64>>());
     }
@@ -120,7 +121,7 @@ mod tests {
             (0..30).map(|event| Row::new(event, Instant(event), Kind::Fault, "slow".into())).collect();
         (rows[0].kind, rows[1].kind, rows[1].removes, rows[1].changed) =
             (Kind::Request, Kind::Frame, true, [1].into());
-        let story = tell(&Diagram::new(&rows, &BTreeMap::from([(2, '*')]), 200));
+        let story = tell(&Diagram::new(&rows, &SortedMap::from([(2, '*')]), 200));
         assert_eq!([story[0].event, story[1].event, story[2].event], [0, 1, 2]);
     }
 }

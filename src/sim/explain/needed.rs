@@ -5,7 +5,6 @@
 //! nodes resend frames or send them to several replicas. To compensate, the trials also omit similar frames as a group.
 
 use core::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use serde::{Serialize, Serializer};
@@ -15,6 +14,7 @@ use super::chances::Chance;
 use super::record::{Kind, Row};
 use super::trial::Trial;
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::Duration;
 use crate::sim::drive::run::Ended;
 use crate::sim::scenario::verdict::Verdict;
@@ -59,7 +59,7 @@ pub struct Needed {
     pub losses: Vec<u64>,
     /// The diagram marks for the events listed above, for other events belonging to the same faults, and for the causes
     /// of all these events.
-    pub marks: BTreeMap<u64, char>,
+    pub marks: SortedMap<u64, char>,
     /// For each marked event, the event in which a node processed the delivered input. The two differ if the node was
     /// busy.
     pub steps: Vec<u64>,
@@ -102,8 +102,8 @@ impl Needed {
             .count(map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit)));
         needed.tried = omitted.len() - needed.skipped;
         let mut results: Vec<_> = omitted.into_iter().zip(fails).collect();
-        results.sort_by_key(|(row, _)| row.event);
-        let mut groups: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+        results.order_by_key(|(row, _)| row.event);
+        let mut groups: SortedMap<&str, Vec<u64>> = SortedMap::new();
         for (row, fails) in results {
             match (row.kind, fails) {
                 (Kind::Frame, false) => needed.frames.push(row.event),
@@ -157,8 +157,8 @@ impl Needed {
         marks.extend(self.late.iter().map(|late| (late.event, LATE)));
         marks.extend(self.frames.iter().chain(&self.others).map(|event| (*event, OMITTED)));
         let is_needed = |row: &&Row| self.others.contains(&row.event);
-        let faults: BTreeSet<&usize> = rows.iter().filter(is_needed).flat_map(|row| &row.faults).collect();
-        let senders: BTreeSet<u64> = marks.keys().flat_map(|event| causes.chain(*event)).collect();
+        let faults: SortedSet<&usize> = rows.iter().filter(is_needed).flat_map(|row| &row.faults).collect();
+        let senders: SortedSet<u64> = marks.keys().flat_map(|event| causes.chain(*event)).collect();
         for row in rows.iter().filter(|row| row.kind != Kind::Lost) {
             if senders.contains(&row.event) || row.faults.iter().any(|fault| faults.contains(fault)) {
                 marks.entry(row.event).or_insert(SENDER);
@@ -176,13 +176,13 @@ impl Needed {
         &self,
         trial: &Trial,
         key: Option<&Bytes>,
-        witnesses: &BTreeSet<(u32, usize)>,
+        witnesses: &SortedSet<(u32, usize)>,
         map: &Map,
     ) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
         let mut changes: Vec<(u64, Change)> = self.frames.iter().map(omitted).chain(delayed).collect();
-        changes.sort_by_key(|(event, _)| *event);
+        changes.order_by_key(|(event, _)| *event);
         let mut found = Vec::new();
         for (event, change) in self.others.iter().map(omitted).chain(changes).rev() {
             let ended = trial.changed(event, change);
@@ -204,7 +204,7 @@ impl Needed {
 
 /// Returns the successful operations, each with its client and its position among that client's operations.
 pub fn succeeded(ended: &Ended) -> impl Iterator<Item = ((u32, usize), &Operation)> {
-    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    let mut counts: SortedMap<u32, usize> = SortedMap::new();
     ended.world.history().iter().filter_map(move |operation| {
         let count = counts.entry(operation.client).or_default();
         *count += 1;
@@ -221,7 +221,7 @@ fn after_startup(rows: &[Row]) -> &[Row] {
 /// rank highest, followed by events that involve the key; routine frames rank lowest. Ties are broken in favour of
 /// events closer to the failure.
 fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> {
-    let mut begun = BTreeSet::new();
+    let mut begun = SortedSet::new();
     let mut rank = |row: &Row| match row.kind {
         kind if !kinds.contains(&kind) => None,
         Kind::Fault => row.faults.first().filter(|fault| begun.insert(**fault)).map(|_| 0),
@@ -231,7 +231,7 @@ fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> 
         _ => Some(3),
     };
     let mut ranked: Vec<(u8, &Row)> = rows.iter().filter_map(|row| Some((rank(row)?, row))).collect();
-    ranked.sort_by_key(|(rank, row)| (*rank, Reverse(row.event)));
+    ranked.order_by_key(|(rank, row)| (*rank, Reverse(row.event)));
     ranked.truncate(most);
     ranked.into_iter().map(|(_, row)| row).collect()
 }

@@ -1,7 +1,6 @@
 //! [`Recorder`]: records a run's events and marks those that involve a given key.
 
 use core::fmt;
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -13,6 +12,7 @@ use super::watched::Watched;
 use super::words;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::node::fact::Fact;
@@ -162,20 +162,20 @@ pub struct Recorder {
     key: Option<Bytes>,
     watched: Option<Watched>,
     /// The nodes that hold a hint for the key, and those that have not yet synced their data for it.
-    hints: BTreeSet<usize>,
-    unsynced: BTreeSet<usize>,
+    hints: SortedSet<usize>,
+    unsynced: SortedSet<usize>,
     /// The operations that involve the key, each with its node. Nodes are numbered as in [`Lane`].
-    operations: BTreeSet<(u32, OpId)>,
+    operations: SortedSet<(u32, OpId)>,
     /// The key of each operation between nodes. Replies do not repeat it.
-    keys: BTreeMap<(u32, OpId), Bytes>,
+    keys: SortedMap<(u32, OpId), Bytes>,
     /// For each fault that has had to wait for its trigger, the event in which it last attempted to strike.
-    attempts: BTreeMap<usize, u64>,
+    attempts: SortedMap<usize, u64>,
     /// How many times each fact had occurred before the last event.
     facts: Vec<u64>,
     /// The number of frames sent and log entries written before the last event.
     actions: u64,
     /// Each node's generation, number of durable log entries and floor when it last ran.
-    lives: BTreeMap<usize, (u32, u64, u32)>,
+    lives: SortedMap<usize, (u32, u64, u32)>,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -542,7 +542,7 @@ fn in_force(world: &World) -> impl Iterator<Item = usize> {
     effects.filter(|(_, effect)| effect.began.is_some() && effect.ended.is_none()).map(|(index, _)| index)
 }
 
-fn set(numbers: &mut BTreeSet<usize>, number: usize, is_member: bool) {
+fn set(numbers: &mut SortedSet<usize>, number: usize, is_member: bool) {
     if is_member {
         numbers.insert(number);
     } else {

@@ -1,12 +1,12 @@
 //! [`Watched`]: detects changes to a node's data for a key.
 
-use std::collections::BTreeSet;
 use std::mem::replace;
 use std::string::String;
 use std::vec::Vec;
 
 use super::words;
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::part::PartContent;
@@ -83,7 +83,7 @@ impl Watched {
 }
 
 /// Returns each pair of a field and a set member that holds data. A plain value has neither.
-fn outline(held: &Siblings) -> BTreeSet<(Option<&Bytes>, Option<&Bytes>)> {
+fn outline(held: &Siblings) -> SortedSet<(Option<&Bytes>, Option<&Bytes>)> {
     let parts = held.parts().iter().filter_map(|part| match &part.content {
         PartContent::Member(member) => Some((part.field.as_ref(), Some(member))),
         PartContent::Assigned(_) | PartContent::Counted(_) => Some((part.field.as_ref(), None)),

@@ -8,11 +8,11 @@
 //! The hints of a node that is declared lost before its join has ended are no excuse, because the sweeps
 //! [wait for them](crate::node::repair::leavers).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::ring::history::History;
@@ -25,13 +25,13 @@ use crate::sim::world::World;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Abandoned {
     /// The layouts that any node has adopted.
-    layouts: BTreeSet<LayoutId>,
+    layouts: SortedSet<LayoutId>,
     /// The layouts that have been the oldest in force on any node.
-    oldest: BTreeSet<LayoutId>,
+    oldest: SortedSet<LayoutId>,
     /// The members of those layouts: the nodes whose joins have ended.
-    joined: BTreeSet<NodeId>,
+    joined: SortedSet<NodeId>,
     /// The nodes that have been declared lost and not admitted again.
-    nodes: BTreeSet<NodeId>,
+    nodes: SortedSet<NodeId>,
     /// The acknowledged writes, each with the number of copies that its acknowledgement counted.
     writes: Vec<(Version, u8)>,
 }
@@ -63,7 +63,7 @@ impl Abandoned {
         let hosts = world.hosts();
         let (gone, others): (Vec<usize>, Vec<usize>) =
             (0..hosts.len()).partition(|&host| self.nodes.contains(&hosts[host].id()));
-        let mut opened = BTreeMap::new();
+        let mut opened = SortedMap::new();
         let mut holds = |host: usize, version: &Version| {
             let open = || Holdings::of(host, gone.contains(&host), world);
             let with_hints = !gone.contains(&host) || self.joined.contains(&hosts[host].id());
@@ -81,7 +81,7 @@ impl Abandoned {
 /// The data and the hints on a disk.
 struct Holdings {
     store: Remains,
-    hints: BTreeMap<Bytes, Vec<Clock>>,
+    hints: SortedMap<Bytes, Vec<Clock>>,
 }
 
 impl Holdings {
@@ -93,7 +93,7 @@ impl Holdings {
             true => remains::after_kill(host, host.disk.clone()),
             false => remains::after_power_loss(host),
         }?;
-        let mut hints: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
+        let mut hints: SortedMap<Bytes, Vec<Clock>> = SortedMap::new();
         store.hints().into_iter().for_each(|(_, key, clock)| hints.entry(key).or_default().push(clock));
         Some(Holdings { store, hints })
     }

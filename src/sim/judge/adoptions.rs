@@ -10,11 +10,11 @@
 //!
 //! A broken fence rarely shows in the history, because the old replicas keep receiving writes until the change ends.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::quorum::ballot::Ballot;
@@ -40,20 +40,20 @@ type Report = (usize, OpId, Dot);
 #[derive(Clone, Debug, Hash)]
 pub struct Adoptions {
     /// Every layout adopted so far, along with the first host that adopted it.
-    layouts: BTreeMap<LayoutId, (Layout, usize)>,
+    layouts: SortedMap<LayoutId, (Layout, usize)>,
     /// The highest version in `layouts`.
     newest: u32,
     /// For each host, the placements that its node has used, in order, each with the time it took effect. A node that
     /// has lost its disk may go back to an older placement or to none.
     used: Vec<Vec<(Instant, Option<Placement>)>>,
     /// The origin of each acknowledgement of a forwarded write.
-    reports: BTreeMap<Report, Option<Coordinator>>,
+    reports: SortedMap<Report, Option<Coordinator>>,
 }
 
 impl Adoptions {
     pub fn new(hosts: usize) -> Adoptions {
         let used = std::vec![Vec::new(); hosts];
-        Adoptions { layouts: BTreeMap::new(), newest: 0, used, reports: BTreeMap::new() }
+        Adoptions { layouts: SortedMap::new(), newest: 0, used, reports: SortedMap::new() }
     }
 
     /// Returns a finding if `placement`, which the node on `host` is about to use, skips a version or is older than the

@@ -16,6 +16,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::checksum::mix;
+use crate::base::sorted::OrderBy;
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::sim::judge::inspect::Inspect;
@@ -190,7 +191,7 @@ fn busiest(world: &World) -> Vec<usize> {
     };
     let mut busy: Vec<(u64, usize)> = running(world).map(|(number, node)| (open(node), number)).collect();
     busy.retain(|(open, _)| *open > 0);
-    busy.sort_by_key(|(open, _)| core::cmp::Reverse(*open));
+    busy.order_by_key(|(open, _)| core::cmp::Reverse(*open));
     busy.into_iter().map(|(_, number)| number).collect()
 }
 

@@ -25,7 +25,6 @@
 //! client's request has since joined a different cluster and converted its data into hints. The
 //! [`hint_ledger`](crate::sim::judge::hint_ledger) tracks all hints.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::String;
 use std::sync::Arc;
@@ -34,6 +33,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::rng::Stream;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
@@ -110,7 +110,7 @@ impl Audit {
         let logged = |&number: &usize| {
             hosts[number].harmed || stable.clock(number, key).is_some_and(|clock| clock.covers(*dot))
         };
-        let mut left = BTreeSet::new();
+        let mut left = SortedSet::new();
         left.extend(numbers.filter(logged));
         if !hinted.is_empty() {
             left.extend((0..hosts.len()).filter(|&number| stable.has_hint(number, hinted, key, *dot)));
@@ -181,7 +181,7 @@ impl Audit {
         }
         // After a layout change, promises about the same key may rely on hints for different replicas, so each replica
         // list has its own entry.
-        let mut known: BTreeMap<(&Bytes, Vec<NodeId>), Vec<DiskCopy>> = BTreeMap::new();
+        let mut known: SortedMap<(&Bytes, Vec<NodeId>), Vec<DiskCopy>> = SortedMap::new();
         for promise in &*promises {
             let (key, hinted) = (&promise.key, hinted(promise, hosts));
             let copies = known.entry((key, hinted.clone())).or_insert_with(|| {
@@ -223,7 +223,7 @@ pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
 }
 
 /// Returns a finding for a broken promise: after a power failure, only the hosts in `left` would still have the write.
-fn broken_promise(why: String, promise: &Promise, left: &BTreeSet<usize>, now: Instant) -> Finding {
+fn broken_promise(why: String, promise: &Promise, left: &SortedSet<usize>, now: Instant) -> Finding {
     let finding = Finding::new("promise-broken", why).key(&promise.key).at(now);
     left.iter().fold(finding, |finding, &host| finding.on_host(host))
 }
@@ -276,14 +276,14 @@ impl DiskCopy {
 /// Returns the hosts whose disks count as holding the write. A recorded floor does not list the slots that the replica
 /// has gained since the last sweep, so any replica's floor counts. However, floors count only for a value that no
 /// replica still holds: a floor represents deleted data and must not hide a missing copy of a live value.
-fn holders(copies: &[DiskCopy], dot: Dot) -> BTreeSet<usize> {
+fn holders(copies: &[DiskCopy], dot: Dot) -> SortedSet<usize> {
     let has_value = |copy: &DiskCopy| {
         copy.held.versions().iter().any(|version| version.dot == dot && version.value.is_some())
     };
     let is_live = || copies.iter().any(|copy| copy.is_replica && !copy.is_harmed && has_value(copy));
     let is_swept = |copy: &DiskCopy| copy.is_replica && Clock::of_floor(copy.floor).covers(dot) && !is_live();
     let counts = |copy: &DiskCopy| copy.is_harmed || copy.held.clock().covers(dot) || is_swept(copy);
-    let mut holders = BTreeSet::new();
+    let mut holders = SortedSet::new();
     holders.extend((0..copies.len()).filter(|&host| counts(&copies[host])));
     holders
 }

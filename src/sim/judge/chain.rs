@@ -5,13 +5,13 @@
 //! A proposal counts as chosen once a client receives an acknowledgement for the proposed value, so deletes, increments
 //! and retries are not examined. If one node proposes two states in a row, a fork shows up only as a repeated revision.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::recent::keep_last;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
@@ -24,16 +24,16 @@ const KEPT: usize = 64;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Chains {
     /// The registers. Copies of a world share a register's record until one copy modifies it.
-    registers: BTreeMap<Bytes, Arc<Chain>>,
+    registers: SortedMap<Bytes, Arc<Chain>>,
     chosen: u64,
     findings: Findings,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Chain {
-    proposed: BTreeMap<RegisterBallot, Arc<Siblings>>,
+    proposed: SortedMap<RegisterBallot, Arc<Siblings>>,
     /// The chosen states, by revision.
-    chosen: BTreeMap<u64, Arc<Siblings>>,
+    chosen: SortedMap<u64, Arc<Siblings>>,
 }
 
 impl Chains {

@@ -5,12 +5,12 @@
 //! disks: **every such majority must include a disk that holds each write that was acknowledged at `quorum`.** The
 //! history rarely reveals a violation, because it takes a crash or an unlucky read before repair fills the gap.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{Names, NodeId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
@@ -43,7 +43,7 @@ pub struct Changes {
     /// The bytes sent for the change in progress.
     sent: u64,
     /// The bytes sent to each host that is rebuilding a lost disk.
-    rebuilds: BTreeMap<usize, u64>,
+    rebuilds: SortedMap<usize, u64>,
 }
 
 /// The data that a change or a rebuild has moved, in bytes of keys and values.
@@ -97,7 +97,7 @@ impl Changes {
             return;
         };
         self.rebuilds.remove(&host);
-        let keys: BTreeSet<&Bytes> = world.history().iter().map(|operation| &operation.key).collect();
+        let keys: SortedSet<&Bytes> = world.history().iter().map(|operation| &operation.key).collect();
         let mut reader = node.reader(&world.hosts()[host].disk);
         let own = keys.into_iter().filter(|key| node.replicas(key).contains(&node.id()));
         let held = own.filter_map(|key| Some(size(key, &reader.read(key).ok()?))).sum();
@@ -112,7 +112,7 @@ impl Changes {
     /// Examines the keys whose replicas differ `before` and `after` a change that has just ended. Returns a finding if
     /// a read quorum could miss an acknowledged write.
     pub fn audit(&mut self, before: &Placement, after: &Placement, world: &World) -> Option<Finding> {
-        let mut moved: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
+        let mut moved: SortedMap<&Bytes, Vec<&Operation>> = SortedMap::new();
         for write in world.history().iter().filter(|operation| operation.is_write()) {
             if !after.has_same_replicas(before, slot_of(&write.key)) {
                 moved.entry(&write.key).or_default().push(write);
@@ -178,7 +178,7 @@ fn lacking(dot: Dot, copies: &[(NodeId, Siblings)], floor: u32) -> Vec<NodeId> {
 /// What the disks would hold after a power failure. Each store is opened on first use.
 struct Disks<'a> {
     world: &'a World,
-    opened: BTreeMap<usize, Option<Remains>>,
+    opened: SortedMap<usize, Option<Remains>>,
     /// The highest floor of the running nodes and the opened stores.
     floor: u32,
 }
@@ -186,7 +186,7 @@ struct Disks<'a> {
 impl Disks<'_> {
     fn of(world: &World) -> Disks<'_> {
         let floors = world.hosts().iter().filter_map(|host| Some(host.node.as_ref()?.floor()));
-        Disks { world, opened: BTreeMap::new(), floor: floors.max().unwrap_or(0) }
+        Disks { world, opened: SortedMap::new(), floor: floors.max().unwrap_or(0) }
     }
 
     /// Returns a node's copy of a key, or `None` if its disk is unreadable.

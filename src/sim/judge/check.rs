@@ -51,12 +51,12 @@ pub mod writes;
 pub(crate) mod sample;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::site::Site;
+use crate::base::sorted::SortedMap;
 use crate::sim::judge::check::context::ContextCheck;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::recency::Quorums;
@@ -228,7 +228,8 @@ fn without(history: &[Operation], is_dropped: impl Fn(&Operation) -> bool) -> Co
 
 /// Runs the checks for all properties that a cluster must eventually satisfy once faults stop.
 pub fn liveness(scenario: &Scenario, probe: &Probe) -> Vec<Check> {
-    let sites: BTreeMap<_, _> = probe.members.iter().map(|(&node, (site, _))| (node, site.clone())).collect();
+    let sites: SortedMap<_, _> =
+        probe.members.iter().map(|(&node, (site, _))| (node, site.clone())).collect();
     let replicas = usize::from(probe.n.unwrap_or(scenario.nodes[0].n)).min(Site::count_hosts(sites.values()));
     let mut checks = std::vec![
         converge::check(replicas, probe),

@@ -3,10 +3,10 @@
 //! A quorum that is too small does harm only if the other nodes decide differently at the same time. The judge does not
 //! wait for that coincidence: it counts the votes itself.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::quorum::ballot::Ballot;
@@ -23,7 +23,7 @@ use crate::sim::world::operation::Operation;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Decisions {
     /// The hosts that have sent a vote for each proposed layout, by ballot.
-    votes: BTreeMap<LayoutId, BTreeMap<Ballot, BTreeSet<usize>>>,
+    votes: SortedMap<LayoutId, SortedMap<Ballot, SortedSet<usize>>>,
 }
 
 impl Decisions {
@@ -34,7 +34,7 @@ impl Decisions {
     /// Checks that a majority of the members of `current` have voted for its successor under one ballot.
     pub fn check_layout(&self, current: &Layout, now: Instant) -> Option<Finding> {
         let (next, members) = (current.id().next(), current.members().len());
-        let sent = self.votes.get(&next).and_then(|ballots| ballots.values().map(BTreeSet::len).max());
+        let sent = self.votes.get(&next).and_then(|ballots| ballots.values().map(SortedSet::len).max());
         // The proposer's own vote does not cross the network.
         let (votes, version) = (1 + sent.unwrap_or(0), next.version);
         (2 * votes <= members).then(|| {

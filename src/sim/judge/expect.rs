@@ -5,13 +5,13 @@
 //! on how often and how late a fact may occur. Demonstrations are facts that must occur and guarantees that must be
 //! broken. A broken promise yields a `safety` verdict, and a missing demonstration yields `vacuous`.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::rng::Ppm;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::request::Rejection;
@@ -38,7 +38,7 @@ fn last_read(expect: &Expect, history: &[Operation]) -> Check {
             findings.add(|| Finding::new(NOT_MEASURED, format!("no client read {key}")));
             continue;
         };
-        let wanted_bytes: BTreeSet<&[u8]> = wanted.iter().map(String::as_bytes).collect();
+        let wanted_bytes: SortedSet<&[u8]> = wanted.iter().map(String::as_bytes).collect();
         let is_right = match &read.result {
             End::Found { values, .. } => wanted_bytes == values.iter().map(|value| &**value).collect(),
             _ => false,
@@ -108,7 +108,7 @@ pub fn costs(expect: &Expect, changes: &Changes, history: &[Operation]) -> Vec<C
 pub fn p99s(changes: &Changes, history: &[Operation]) -> Option<(u64, u64)> {
     // Clients that only filled the cluster beforehand would distort the comparison.
     let active = history.iter().filter(|operation| changes.covers(operation.start));
-    let clients: BTreeSet<u32> = active.map(|operation| operation.client).collect();
+    let clients: SortedSet<u32> = active.map(|operation| operation.client).collect();
     let p99 = |is_changing: bool| {
         let operations = history.iter().filter(|operation| changes.covers(operation.start) == is_changing);
         Some(stats::latency(operations.filter(|operation| clients.contains(&operation.client)))?.p99)
@@ -154,7 +154,7 @@ pub fn absent(
         facts.filter_map(|(fact, count)| Some((fact, count, expect.limit(fact)?))).collect();
     let mut findings = Findings::default();
     let mut exceeded: Vec<_> = limited.iter().filter(|(_, count, most)| count > most).collect();
-    exceeded.sort_by_key(|limit| excesses.iter().position(|excess| excess.fact == limit.0));
+    exceeded.order_by_key(|limit| excesses.iter().position(|excess| excess.fact == limit.0));
     for (fact, count, most) in exceeded {
         let text = format!("the count of {} is {count}, above the limit of {most}", fact.name());
         findings.add(|| match excesses.iter().find(|excess| excess.fact == *fact) {

@@ -8,6 +8,7 @@ use super::changes::Changes;
 use super::check::finding::{Finding, Findings, NOT_MEASURED};
 use super::check::staleness;
 use crate::base::id::ClusterId;
+use crate::base::sorted::OrderBy;
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::scenario::expectation::Limits;
 use crate::sim::world::operation::{Class, Operation};
@@ -57,7 +58,7 @@ impl<'a> Figures<'a> {
     fn judged(&self, limits: &Limits) -> Vec<(u64, &'a Operation)> {
         let mut judged = self.0.clone();
         if limits.except.0 > 0 {
-            judged.sort_by_key(|(figure, _)| *figure);
+            judged.order_by_key(|(figure, _)| *figure);
             judged.truncate((judged.len() as u64).saturating_sub(limits.except.0) as usize);
         }
         judged

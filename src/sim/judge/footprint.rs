@@ -2,12 +2,12 @@
 //!
 //! All three rise and fall with flushes, compactions and sweeps, so the judge takes many samples and compares averages.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::rng::Ppm;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings, NOT_MEASURED};
@@ -37,7 +37,7 @@ impl Footprint {
             return;
         }
         self.next = world.now() + world.scenario().duration.divided(SAMPLES);
-        let keys: BTreeSet<&Bytes> = world.history().iter().map(|operation| &operation.key).collect();
+        let keys: SortedSet<&Bytes> = world.history().iter().map(|operation| &operation.key).collect();
         let running = world.hosts().iter().filter_map(|host| {
             let node = host.node.as_ref()?;
             let mut reader = node.reader(&host.disk);

@@ -3,11 +3,11 @@
 //! Such a write may undo later ones, but no history reveals it: to its client, a write with an unknown outcome can take
 //! effect at any time.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::id::OpId;
 use crate::base::recent::keep_last;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::sim::judge::check::finding::Finding;
 
@@ -18,7 +18,7 @@ const FOLLOWED: usize = 1_024;
 pub type Forwarded = (OpId, usize, usize);
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Forwards(BTreeMap<Forwarded, Followed>);
+pub struct Forwards(SortedMap<Forwarded, Followed>);
 
 #[derive(Clone, Debug, Hash)]
 struct Followed {

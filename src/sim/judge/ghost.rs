@@ -15,11 +15,11 @@
 //! incomplete data, and the founding of a second cluster.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -64,19 +64,19 @@ pub struct Losses {
 struct Noticed {
     at: Instant,
     /// The registers on which the node may have voted in the meantime.
-    registers: BTreeSet<Bytes>,
+    registers: SortedSet<Bytes>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
     /// The indices of the harms that a rebuild undoes, and how the node noticed each of them.
-    old_copies: BTreeMap<usize, Option<Noticed>>,
+    old_copies: SortedMap<usize, Option<Noticed>>,
     /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
-    bad_disks: BTreeSet<usize>,
+    bad_disks: SortedSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
     /// repair.
-    renewals: BTreeMap<usize, Renewals>,
+    renewals: SortedMap<usize, Renewals>,
     /// The times, in ascending order, at which replicas with incomplete data acknowledged writes.
     blind_acks: Vec<Instant>,
     /// The times at which clusters were founded. A founder that has lost its disk may found a second cluster.
@@ -85,12 +85,12 @@ pub struct Ghost {
     has_used_series: bool,
     /// The periods during which a node was not running: its host, the time it stopped, and the time it restarted.
     outages: Vec<(usize, Instant, Option<Instant>)>,
-    predicted: BTreeSet<Version>,
+    predicted: SortedSet<Version>,
     /// The versions that the cluster has [given up](super::abandoned) along with a member.
-    abandoned: BTreeSet<Version>,
+    abandoned: SortedSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// of the first such loss.
-    forgotten: BTreeMap<Bytes, Instant>,
+    forgotten: SortedMap<Bytes, Instant>,
     /// The acknowledgements still in flight to their clients. Each entry holds the write's index in the history, its
     /// dot, and the number of replicas that have the write on disk.
     underway: Vec<(usize, Dot, u8)>,
@@ -288,7 +288,7 @@ impl Ghost {
     pub fn predicted(&self, write: &Operation) -> bool {
         let End::Written { dot, acks, .. } = write.result else { return false };
         let on_its_way = |harm: &&Harm| harm.at >= write.start && write.end.is_none_or(|end| harm.at <= end);
-        let disks: BTreeSet<usize> = self.harms.iter().filter(on_its_way).map(|harm| harm.node).collect();
+        let disks: SortedSet<usize> = self.harms.iter().filter(on_its_way).map(|harm| harm.node).collect();
         self.predicted.contains(&(write.key.clone(), dot))
             || self.is_abandoned(write)
             || disks.len() >= usize::from(acks.max(1))
@@ -368,9 +368,9 @@ impl Ghost {
     }
 
     /// Collects what clients learn about each key from responses, including responses that are still in flight.
-    fn told<'a>(&self, world: &'a World) -> BTreeMap<&'a Bytes, Told> {
+    fn told<'a>(&self, world: &'a World) -> SortedMap<&'a Bytes, Told> {
         let (history, cluster) = (world.history(), world.scenario().nodes[0].cluster);
-        let mut told: BTreeMap<&Bytes, Told> = BTreeMap::new();
+        let mut told: SortedMap<&Bytes, Told> = SortedMap::new();
         for operation in history {
             match &operation.result {
                 End::Written { dot, durable, .. } => {
@@ -403,7 +403,7 @@ fn has_damaged_heir(
     world: &World,
     placement: &Placement,
     key: &[u8],
-    damaged: &mut BTreeMap<usize, Option<Remains>>,
+    damaged: &mut SortedMap<usize, Option<Remains>>,
 ) -> bool {
     damaged.iter_mut().any(|(&host, store)| {
         placement.gains(world.hosts()[host].id(), slot_of(key))
@@ -431,7 +431,7 @@ fn leavers(world: &World) -> Vec<usize> {
 
 /// Opens each damaged disk in its current state. A pending sync may still replace the files that would survive a power
 /// failure, so a copy on a damaged disk counts only if it is readable both now and after a power failure.
-fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap<usize, Option<Remains>> {
+fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> SortedMap<usize, Option<Remains>> {
     let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
         let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
         let disk = disk.or(host.harmed.then_some(&host.disk))?;
@@ -455,12 +455,12 @@ fn may_drop_hints(config: &Config) -> bool {
 /// `victim` of a fault does not count, because the acknowledgement that deletes it may be on its way.
 fn hints(
     remains: &mut [(usize, Remains)],
-    live: &mut BTreeMap<usize, Option<Remains>>,
+    live: &mut SortedMap<usize, Option<Remains>>,
     may_drop: impl Fn(usize) -> bool,
     victim: Option<&Host>,
-) -> BTreeMap<Bytes, Vec<Clock>> {
+) -> SortedMap<Bytes, Vec<Clock>> {
     let mut before_fault = None;
-    let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
+    let mut hinted: SortedMap<Bytes, Vec<Clock>> = SortedMap::new();
     for (number, remains) in remains {
         let readable = live.get_mut(number).map(|live| live.as_mut().map(Remains::hints).unwrap_or_default());
         for (target, key, clock) in remains.hints() {

@@ -14,13 +14,14 @@
 //!
 //! Disks damaged by a fault are exempt from these rules.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::causal::register;
@@ -39,7 +40,7 @@ use crate::storage::Position;
 pub struct HintLedger {
     keepers: Vec<Keeper>,
     /// For each key, the writes whose acknowledgements relied on hints.
-    seats: BTreeMap<Bytes, Vec<Dot>>,
+    seats: SortedMap<Bytes, Vec<Dot>>,
     /// The deleted hints whose targets gained or lost the key in a layout change, each with its keeper.
     moved: Vec<(NodeId, DeletedHint)>,
     delivered: u64,

@@ -8,11 +8,11 @@
 //!
 //! A node that has never heard of a peer does not depend on that peer and need not learn of its failure.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -49,7 +49,7 @@ pub struct Conviction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     /// For each node, the nodes that it believes to be down.
-    beliefs: Vec<BTreeSet<usize>>,
+    beliefs: Vec<SortedSet<usize>>,
     /// Each node's start time, or `None` if it is not running.
     runs: Vec<Option<Instant>>,
     news: Vec<News>,
@@ -59,7 +59,7 @@ pub struct Membership {
 impl Membership {
     pub fn new(nodes: usize) -> Membership {
         Membership {
-            beliefs: std::vec![BTreeSet::new(); nodes],
+            beliefs: std::vec![SortedSet::new(); nodes],
             runs: std::vec![None; nodes],
             ..Membership::default()
         }
@@ -93,7 +93,7 @@ impl Membership {
 
     /// Checks that the nodes that must serve all requests do not declare each other down. Unlike the grace period, this
     /// rule also applies while the links of other nodes are faulty.
-    pub fn check_served(&self, by: usize, down: &BTreeSet<usize>, world: &World) -> Option<Finding> {
+    pub fn check_served(&self, by: usize, down: &SortedSet<usize>, world: &World) -> Option<Finding> {
         let (served, now) = (world.scenario().expect.served.as_ref()?, world.now());
         let serves =
             |node: &&usize| served.from <= now && served.hosts.contains(node) && self.runs[**node].is_some();
@@ -105,7 +105,7 @@ impl Membership {
     }
 
     /// Records that `down` is now the set of nodes that `by` considers down.
-    pub fn heard(&mut self, by: usize, down: &BTreeSet<usize>, world: &World) {
+    pub fn heard(&mut self, by: usize, down: &SortedSet<usize>, world: &World) {
         let (faults, effects, at) = (world.faults(), world.effects(), world.now());
         let well = fault::ill_since(faults, effects, by, world.scenario().news_within(), at);
         for &node in down.difference(&self.beliefs[by]) {
@@ -164,7 +164,7 @@ impl Membership {
 /// Returns the running nodes that have not yet learned of this failure or recovery.
 fn ignorant(
     news: &News,
-    beliefs: &[BTreeSet<usize>],
+    beliefs: &[SortedSet<usize>],
     runs: &[Option<Instant>],
     hosts: &[Host],
 ) -> impl Iterator<Item = usize> {

@@ -2,14 +2,13 @@
 //!
 //! The probe reads copies of the nodes, so it affects nothing in the world, not even the caches.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::map::Map;
 use crate::base::site::Site;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
@@ -24,13 +23,13 @@ use crate::sim::world::World;
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
     /// The number of hints stored by each running node.
-    pub hints: BTreeMap<NodeId, u64>,
+    pub hints: SortedMap<NodeId, u64>,
     /// For each running node with hints on its disk, the key of one of those hints.
-    pub hinted: BTreeMap<NodeId, Bytes>,
+    pub hinted: SortedMap<NodeId, Bytes>,
     /// The one-based numbers of the nodes that are not running.
     pub down: Vec<u32>,
     /// The nodes that should be members, each with its configured site and capacity.
-    pub members: BTreeMap<NodeId, (Site, u16)>,
+    pub members: SortedMap<NodeId, (Site, u16)>,
     /// The newest layout known to any running node.
     pub layout: Option<Layout>,
     /// The number of replicas per key, as last set by an operator.
@@ -40,13 +39,13 @@ pub struct Probe {
     /// Whether any node has deleted an expired key without asking all its replicas.
     pub has_unconfirmed_expiry: bool,
     /// Every key that appears in the history or in a hint.
-    pub keys: BTreeMap<Bytes, Key>,
+    pub keys: SortedMap<Bytes, Key>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Key {
     /// The key's replica set according to the running nodes. There are multiple entries if the nodes disagree.
-    pub replicas: BTreeSet<Vec<NodeId>>,
+    pub replicas: SortedSet<Vec<NodeId>>,
     /// Each running replica's data for the key.
     pub held: Vec<(NodeId, Result<Siblings, Rejection>)>,
     /// The clocks of the hints that running nodes hold for the key.

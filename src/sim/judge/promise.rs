@@ -7,7 +7,6 @@
 //! It relies on the coordinator only for the list of the key's replicas, which the
 //! [`placement`](crate::sim::judge::check::placement) check verifies.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
@@ -16,6 +15,7 @@ use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::id::{NodeId, Zone};
 use crate::base::site::Site;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::node::config::Config;
@@ -92,7 +92,7 @@ impl Places {
             quorums.push(of_zone(&nodes[asked].site.zone));
         }
         if levels.contains(&Level::EachQuorum) {
-            let zones: BTreeSet<&Zone> = hosts().map(|host| &nodes[host].site.zone).collect();
+            let zones: SortedSet<&Zone> = hosts().map(|host| &nodes[host].site.zone).collect();
             quorums.extend(zones.into_iter().map(of_zone));
         }
         Places { zones, quorums }
@@ -126,7 +126,7 @@ impl Promise {
             // A stand-in may have acknowledged a hint for a replica that has since been retired.
             hinted.extend(nodes.clone().flat_map(|node| node.hint_targets(&operation.key)));
             hinted.extend(nodes.flat_map(|node| node.replicas(&operation.key)));
-            hinted.sort();
+            hinted.order();
             hinted.dedup();
         }
         let founding = world.hosts()[asked].node.as_ref().map_or(0, |node| node.sender().layout.founding);
@@ -167,7 +167,7 @@ impl Promise {
     pub fn broken<'a>(
         &self,
         now: Instant,
-        left: &BTreeSet<usize>,
+        left: &SortedSet<usize>,
         site: impl Fn(usize) -> &'a Site,
     ) -> Option<String> {
         let Promise { key, dot, disks, places, .. } = self;
@@ -181,7 +181,7 @@ impl Promise {
         if machines < usize::from(*disks) {
             return Some(told(on(*disks), machines));
         }
-        let zones = || left.iter().map(|&host| &site(host).zone).collect::<BTreeSet<_>>().len();
+        let zones = || left.iter().map(|&host| &site(host).zone).collect::<SortedSet<_>>().len();
         if places.zones > 0 && zones() < usize::from(places.zones) {
             return Some(told(format!("on disks in {} zones", places.zones), zones()));
         }

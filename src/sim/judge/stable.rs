@@ -7,13 +7,13 @@
 //! started.
 
 use core::hash::{Hash, Hasher};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::map::Map;
+use crate::base::sorted::SortedMap;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
@@ -51,7 +51,7 @@ struct StableDisk {
     /// The end of the log when the node adopted these layouts.
     adopted: Position,
     /// Each hint's clock and log position. The position is zero if the hint was read from the disk.
-    hints: BTreeMap<(NodeId, Bytes), (Clock, Position)>,
+    hints: SortedMap<(NodeId, Bytes), (Clock, Position)>,
     /// The promises for registers that were logged since the node started.
     promises: Map<Bytes, RegisterBallot>,
 }

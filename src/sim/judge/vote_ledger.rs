@@ -12,12 +12,12 @@
 //! it, so the ledger tracks every proposed tombstone. If a fault causes a replica to lose data silently, the ledger
 //! disregards that replica's earlier replies.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::recent::keep_last;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
@@ -30,13 +30,13 @@ const QUESTIONS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct VoteLedger {
     /// The most recent requests from each proposer.
-    questions: BTreeMap<usize, BTreeMap<OpId, (Bytes, RegisterAsk)>>,
+    questions: SortedMap<usize, SortedMap<OpId, (Bytes, RegisterAsk)>>,
     /// What each replica has reported about each register.
-    words: BTreeMap<(usize, Bytes), Word>,
+    words: SortedMap<(usize, Bytes), Word>,
     /// The highest floor that any replica has reported. Tombstones from older series may have been removed everywhere.
     floor: u32,
     /// The series of each proposed tombstone, by register and ballot.
-    deletes: BTreeMap<Bytes, BTreeMap<RegisterBallot, u32>>,
+    deletes: SortedMap<Bytes, SortedMap<RegisterBallot, u32>>,
     count: u64,
     findings: Findings,
 }

@@ -1,7 +1,6 @@
 //! The first page of a failure report. It shows which promise was broken, what happened instead, and which commands can
 //! help find the cause.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -10,6 +9,7 @@ use serde::Serialize;
 
 use super::{Setting, story, wrap};
 use crate::base::id::NodeId;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
@@ -266,7 +266,7 @@ fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let to = seen_at(finding).unwrap_or(world.now());
     let mut lines = faults(world, from, to);
     lines.extend(operations.into_iter().chain(story::deaths(world)));
-    lines.sort_by_key(|(at, _)| *at);
+    lines.order_by_key(|(at, _)| *at);
     lines.into_iter().map(|(at, told)| (story::exact(at), told)).collect()
 }
 
@@ -286,7 +286,7 @@ fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
         lines.extend(lasts_until(from).then_some((fault.action.ends() && lasts_until(to), line)));
     }
     // Faults that were still active at the failure take precedence.
-    lines.sort();
+    lines.order();
     let mut lines: Vec<story::Line> = lines.into_iter().map(|(_, line)| line).collect();
     lines.retain(|line| Some(line) != destructive.as_ref());
     lines.extend(destructive);
@@ -299,14 +299,14 @@ fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
 
 /// Returns the indices of the operations that the finding refers to. If there are fewer than two, adds the most recent
 /// operations on the finding's key for context, or on any key if the finding has none.
-fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
+fn concerned(world: &World, finding: &Finding) -> SortedSet<usize> {
     let history = world.history();
     let named = finding.operations.iter().filter_map(|one| {
         history.iter().position(|operation| (operation.client, operation.start) == (one.client, one.start))
     });
     let with_first_attempt =
         |index: usize| [index].into_iter().chain(story::first_attempt(world, &history[index]));
-    let mut concerned: BTreeSet<usize> = named.flat_map(with_first_attempt).take(SHOWN).collect();
+    let mut concerned: SortedSet<usize> = named.flat_map(with_first_attempt).take(SHOWN).collect();
     if concerned.len() < KEPT {
         let until = finding.at.unwrap_or(Instant(u64::MAX));
         let is_other = |index: &usize| {

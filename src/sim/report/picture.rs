@@ -1,13 +1,13 @@
 //! Renders a run as a text chart that shows the faults, one per row, and the success rate of client requests. Time runs
 //! from left to right.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
 use super::stats::{self, Classes};
 use super::{series, timeline, wrap};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::run::Ended;
 use crate::sim::world::World;
@@ -103,7 +103,7 @@ pub fn brief(ended: &Ended, columns: usize) -> [Row; 3] {
 
 /// Returns one row for each kind of randomly generated fault.
 fn of_drawn(world: &World, canvas: &Canvas) -> Vec<Row> {
-    let mut kinds: BTreeMap<&str, (Vec<char>, [u64; 3])> = BTreeMap::new();
+    let mut kinds: SortedMap<&str, (Vec<char>, [u64; 3])> = SortedMap::new();
     let faults = world.faults().iter().zip(world.effects());
     for (fault, effect) in faults.filter(|(fault, _)| fault.drawn && fault.aim.is_none()) {
         let Some(began) = effect.began else { continue };

@@ -1,10 +1,10 @@
 //! Statistics about a run.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::Instant;
 use crate::sim::judge::check::staleness;
 use crate::sim::report::percentiles::Percentiles;
@@ -74,7 +74,7 @@ pub fn slowest_second(history: &[Operation]) -> Option<SlowestSecond> {
     const SECOND: u64 = 1_000_000_000;
     let starts = || history.iter().map(|operation| operation.start.0);
     let (first, end) = (starts().min()?.div_ceil(SECOND), starts().max()? / SECOND);
-    let mut counts: BTreeMap<u64, u64> = (first..end).map(|second| (second, 0)).collect();
+    let mut counts: SortedMap<u64, u64> = (first..end).map(|second| (second, 0)).collect();
     for operation in history.iter().filter(|operation| operation.class() == Class::Ok) {
         if let Some(count) = counts.get_mut(&(operation.start.0 / SECOND)) {
             *count += 1;
@@ -148,7 +148,7 @@ pub fn by_kind(world: &World) -> Vec<OfKind> {
 
 /// Returns the reasons why operations failed, each with its count, most frequent first.
 pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
-    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+    let mut counts: SortedMap<String, u64> = SortedMap::new();
     for operation in history {
         let why = match &operation.result {
             End::Found { .. } | End::Written { .. } | End::Done => continue,
@@ -160,7 +160,7 @@ pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
         *counts.entry(why).or_default() += 1;
     }
     let mut failures: Vec<(String, u64)> = counts.into_iter().collect();
-    failures.sort_by_key(|failure| core::cmp::Reverse(failure.1));
+    failures.order_by_key(|failure| core::cmp::Reverse(failure.1));
     failures
 }
 
@@ -177,7 +177,7 @@ pub fn partition(world: &World) -> Option<(Instant, Instant)> {
 /// a percent. An operation lasts until its client starts the next one. One that keeps a client waiting thus outweighs
 /// all the operations that the client would have started in the meantime.
 pub fn availability_by_time(world: &World, from: Instant, to: Instant) -> Option<u64> {
-    let (mut next, mut served, mut all) = (BTreeMap::new(), 0, 0);
+    let (mut next, mut served, mut all) = (SortedMap::new(), 0, 0);
     for operation in world.history().iter().rev() {
         let next = next.insert(operation.client, operation.start);
         let until = next.unwrap_or_else(|| waited_until(world, operation));

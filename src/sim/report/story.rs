@@ -4,6 +4,7 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use crate::base::sorted::OrderBy;
 use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
@@ -21,7 +22,7 @@ pub type Line = (Instant, String);
 pub fn all(world: &World) -> Vec<Line> {
     let operations = world.history().iter().map(|operation| (operation.start, told(operation)));
     let mut lines: Vec<Line> = faults(world).chain(deaths(world)).chain(operations).collect();
-    lines.sort_by_key(|(at, _)| *at);
+    lines.order_by_key(|(at, _)| *at);
     lines
 }
 

@@ -3,7 +3,6 @@
 use core::fmt;
 use core::ops::Range;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec;
@@ -22,6 +21,7 @@ use super::text::{As, Between, Spans};
 use crate::base::id::Zone;
 use crate::base::limits::VALUE_DEFAULT_MAX;
 use crate::base::rng::Ppm;
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{ConfigError, Options};
 use crate::quorum::tally::Level;
@@ -136,7 +136,7 @@ enum Coordinators {
 
 /// Validates the groups and returns their plans.
 pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> {
-    let mut written = BTreeSet::new();
+    let mut written = SortedSet::new();
     let listed = |group: &Group| {
         let plan = plan(group, stage)?;
         match &group.operations {
@@ -283,7 +283,7 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
         return refuse(spanned.span(), message.into(), "1 or more");
     }
     // A key's replicas cannot span more zones than the cluster has.
-    let zones: BTreeSet<&Zone> = stage.nodes.iter().map(|node| &node.site.zone).collect();
+    let zones: SortedSet<&Zone> = stage.nodes.iter().map(|node| &node.site.zone).collect();
     let zones_max = config.n.min(u8::try_from(zones.len()).unwrap_or(u8::MAX));
     within("zones", &group.zones, 1, 1, zones_max)?;
     Ok(options)

@@ -1,6 +1,5 @@
 //! A client group's `operations` key, which lists the group's operations explicitly.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
@@ -15,6 +14,7 @@ use super::place::Spanned;
 use super::text::As;
 use crate::base::bytes::Bytes;
 use crate::base::limits::{KEY_MAX, VALUE_DEFAULT_MAX};
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::operation::Kind;
 use crate::sim::world::workload::script::{Carried, Listed};
@@ -52,7 +52,7 @@ enum Context {
 pub(super) fn check(
     typed: &[Operation],
     stage: &Stage,
-    written: &mut BTreeSet<Bytes>,
+    written: &mut SortedSet<Bytes>,
 ) -> Checked<Vec<Vec<Listed>>> {
     let mut clients: Vec<Vec<Listed>> = Vec::new();
     for operation in typed {
@@ -69,7 +69,7 @@ pub(super) fn check(
         clients.resize_with(clients.len().max(client + 1), Vec::new);
         clients[client].push(listed);
     }
-    clients.iter_mut().for_each(|operations| operations.sort_by_key(|listed| listed.at));
+    clients.iter_mut().for_each(|operations| operations.order_by_key(|listed| listed.at));
     Ok(clients)
 }
 

@@ -1,6 +1,5 @@
 //! An attempt runs one plan with different timings until a run reproduces the original failure.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::string::String;
@@ -11,6 +10,7 @@ use super::failure::Failure;
 use super::load;
 use super::plan::{Part, Plan, Redraw};
 use crate::base::checksum::{checksum, mix, state_hash};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
@@ -130,7 +130,7 @@ pub fn attempt(
     plan: Plan,
     budget: u64,
     failure: &Failure,
-    missed: &BTreeMap<u64, u64>,
+    missed: &SortedMap<u64, u64>,
 ) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.

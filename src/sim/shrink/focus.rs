@@ -4,7 +4,6 @@
 //! guess saves a lot of time, because removing operations chunk by chunk initially requires many long runs.
 
 use core::ops::RangeBounds;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use toml::Value;
@@ -13,6 +12,7 @@ use super::attempt::Seen;
 use super::failure::Failure;
 use super::plan::{Part, Plan, Redraw, span};
 use super::rewrite;
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 
 /// A plan with at most this many operations is also tried with [crowded](rewrite::crowded) memtables.
@@ -36,7 +36,7 @@ pub struct Focus {
 
 struct Proposal {
     base: usize,
-    operations: BTreeSet<Part>,
+    operations: SortedSet<Part>,
     pressure: Pressure,
 }
 
@@ -62,7 +62,7 @@ impl Focus {
     pub fn new(plan: &Plan, seen: &Seen, failure: &Failure) -> Focus {
         let finding = seen.finding.as_ref();
         let ends = [finding.and_then(|finding| finding.at).unwrap_or(seen.end).min(seen.end), seen.end];
-        let ends: BTreeSet<Duration> = ends.map(|at| Duration(at.0 + 1_000_000).min(plan.duration())).into();
+        let ends: SortedSet<Duration> = ends.map(|at| Duration(at.0 + 1_000_000).min(plan.duration())).into();
         let shorten = |end: Duration| {
             let mut short = rewrite::until(plan, end);
             short.set("run", "heal_every", "0s".into());
@@ -85,7 +85,7 @@ impl Focus {
             }
         }
         proposals.retain(|proposal| proposal.operations.len() < plan.operations());
-        proposals.sort_by_key(|Proposal { operations, pressure, .. }| {
+        proposals.order_by_key(|Proposal { operations, pressure, .. }| {
             (operations.len() + if *pressure == Pressure::Starved { CROWDED_MAX } else { 0 }, *pressure)
         });
         Focus { bases, proposals }
@@ -117,13 +117,13 @@ impl Focus {
 /// - the operations that did not succeed;
 /// - the most recent operations on the finding's key, on all keys that the finding involves, or on any key;
 /// - all operations on the most recently used keys.
-fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> BTreeSet<BTreeSet<Part>> {
+fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> SortedSet<SortedSet<Part>> {
     let set =
-        |some: &[&Timed]| some.iter().map(|operation| operation.part.clone()).collect::<BTreeSet<Part>>();
+        |some: &[&Timed]| some.iter().map(|operation| operation.part.clone()).collect::<SortedSet<Part>>();
     let set_at = |places: &[usize]| places.iter().map(|place| operations[*place].part.clone()).collect();
     let finding = seen.finding.as_ref();
     let (named, failed) = (named(operations, seen), places(operations, seen.failed.iter().copied()));
-    let mut few = BTreeSet::from([set_at(&named), set_at(&failed)]);
+    let mut few = SortedSet::from([set_at(&named), set_at(&failed)]);
     for count in NEIGHBOURS {
         let around = named
             .iter()
@@ -145,11 +145,11 @@ fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> BTreeSet<BTree
     ] {
         few.extend(sizes(some.len()).map(|size| set(&some[some.len() - size..])));
     }
-    let mut known = BTreeSet::new();
+    let mut known = SortedSet::new();
     let keys: Vec<&str> =
         operations.iter().rev().map(|one| one.key).filter(|key| known.insert(*key)).collect();
     for size in sizes(keys.len()) {
-        let kept: BTreeSet<&str> = keys[..size].iter().copied().collect();
+        let kept: SortedSet<&str> = keys[..size].iter().copied().collect();
         few.insert(set(&operations.iter().filter(|one| kept.contains(one.key)).collect::<Vec<_>>()));
     }
     few
@@ -163,7 +163,7 @@ pub fn named(operations: &[Timed], seen: &Seen) -> Vec<usize> {
 
 /// Returns the indices of the operations that the given clients started at the given times.
 fn places(operations: &[Timed], starts: impl Iterator<Item = (u32, Instant)>) -> Vec<usize> {
-    let places: BTreeMap<(u32, u64), usize> =
+    let places: SortedMap<(u32, u64), usize> =
         operations.iter().enumerate().map(|(place, one)| ((one.client, one.at), place)).collect();
     // An operation starts after its listed time if its client is busy, and a retry is not listed at all.
     let place_of =
@@ -193,6 +193,6 @@ pub fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
         }
         first += operations.iter().map(|operation| client(operation) + 1).max().unwrap_or_default();
     }
-    all.sort_by_key(|operation| operation.at);
+    all.order_by_key(|operation| operation.at);
     all
 }

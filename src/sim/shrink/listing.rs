@@ -3,7 +3,6 @@
 //! The plan also lists the run's timing and therefore reproduces the run, with two exceptions: the adversary's faults
 //! may differ in their details, and healed copies have different latencies.
 
-use std::collections::BTreeMap;
 use std::string::{String, ToString};
 use std::sync::Arc;
 use std::vec::Vec;
@@ -15,6 +14,7 @@ use super::plan::{Plan, Redraw, entropy, is_generated, list, set_span};
 use super::{counts, faults};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
 use crate::sim::drive::run::{self, Ended};
@@ -162,9 +162,9 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
 fn operations(world: &World) -> Vec<Vec<Value>> {
     let groups = &world.scenario().clients;
     let mut listed = std::vec![Vec::new(); groups.len()];
-    let mut told = BTreeMap::new();
+    let mut told = SortedMap::new();
     // Each client's last request, with its position in the group's list.
-    let mut last: BTreeMap<u32, (RequestId, usize)> = BTreeMap::new();
+    let mut last: SortedMap<u32, (RequestId, usize)> = SortedMap::new();
     for operation in world.history() {
         let (context, group) =
             (context(operation, &mut told), world.clients[operation.client as usize].group);
@@ -183,7 +183,7 @@ fn operations(world: &World) -> Vec<Vec<Value>> {
 
 /// Returns the name of the context that an operation carries, and updates `told` with the context from the operation's
 /// response. `told` holds the latest response context for each client and key.
-fn context(operation: &Operation, told: &mut BTreeMap<(u32, Bytes), Bytes>) -> Option<&'static str> {
+fn context(operation: &Operation, told: &mut SortedMap<(u32, Bytes), Bytes>) -> Option<&'static str> {
     let place = (operation.client, operation.key.clone());
     let name = match &operation.context {
         _ if operation.kind == Kind::Get => None,

@@ -10,6 +10,7 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
+use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
@@ -190,7 +191,7 @@ impl Plan {
         plan.set("run", "entropy", entropy(self.seed));
         if let Some(choices) = &self.timing {
             let mut choices = choices.to_vec();
-            choices.sort_by_key(|choice| choice.at);
+            choices.order_by_key(|choice| choice.at);
             plan.set("run", "timing", Value::Array(choices.iter().map(entry).collect()));
         }
         plan.text_without_timing()
@@ -286,7 +287,7 @@ fn inline(value: &Value) -> String {
 fn sorted(table: &Table) -> Vec<(&String, &Value)> {
     let mut entries: Vec<(&String, &Value)> = table.iter().collect();
     let place = |key: &str| ORDER.iter().position(|name| *name == key).unwrap_or(ORDER.len());
-    entries.sort_by_key(|(key, _)| (place(key), *key));
+    entries.order_by_key(|(key, _)| (place(key), *key));
     entries
 }
 

@@ -1,7 +1,6 @@
 //! Functions that return a simplified copy of a plan. They drop operations and faults that no longer apply, such as
 //! faults on a removed node.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -10,6 +9,7 @@ use toml::{Table, Value};
 
 use super::load;
 use super::plan::{Part, Plan, list, set_span, span};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{Choice, NEAR};
@@ -48,7 +48,7 @@ pub fn without_faults_before(plan: &Plan, start: Duration) -> Plan {
 /// Adds a partition that cuts the link between two nodes from `at` to `end`. If the same node is given twice, the
 /// partition isolates that node.
 pub fn with_cut(plan: &Plan, nodes: [usize; 2], at: Duration, end: Duration) -> Plan {
-    let nodes = BTreeSet::from(nodes);
+    let nodes = SortedSet::from(nodes);
     let groups: Vec<Vec<String>> = nodes.iter().map(|node| [format!("n{}", node + 1)].into()).collect();
     let mut body = Table::from_iter([("groups".into(), groups.into())]);
     body.extend((nodes.len() > 1 && plan.nodes() > 2).then(|| ("partial".into(), true.into())));
@@ -73,7 +73,7 @@ pub fn with_crashes_on(plan: &Plan, moment: &str) -> Plan {
 pub fn with_pauses(plan: &Plan, longest: Duration, only: Option<usize>) -> Plan {
     let moments = moments(plan);
     let (mut before, mut shown) = (0, 0);
-    let mut new = BTreeMap::new();
+    let mut new = SortedMap::new();
     for (index, at) in moments.into_iter().enumerate() {
         let pause = at - before;
         let is_meant = only.map_or(index > 1, |only| only == index);
@@ -147,12 +147,12 @@ pub fn renamed(plan: &Plan, keys: bool) -> Plan {
         let mut index = 0..;
         groups.retain(|group| index.next() == Some(last) || !is_idle(group));
     }
-    let mut names: BTreeMap<String, usize> = BTreeMap::new();
+    let mut names: SortedMap<String, usize> = SortedMap::new();
     let mut values = 0;
     for operations in plan.groups_mut() {
         let client =
             |operation: &Value| operation.get("client").and_then(Value::as_integer).unwrap_or_default();
-        let clients: BTreeSet<i64> = operations.iter().map(client).collect();
+        let clients: SortedSet<i64> = operations.iter().map(client).collect();
         for operation in operations.iter_mut() {
             let place = clients.range(..client(operation)).count() as u32;
             let Some(operation) = operation.as_table_mut() else { continue };
@@ -205,8 +205,8 @@ fn set_end(plan: &mut Plan, end: Duration) {
 }
 
 /// Returns all start and end times in the plan, including the end of the run.
-fn moments(plan: &Plan) -> BTreeSet<u64> {
-    let mut moments = BTreeSet::from([0, plan.duration().0]);
+fn moments(plan: &Plan) -> SortedSet<u64> {
+    let mut moments = SortedSet::from([0, plan.duration().0]);
     let operations = plan.groups().flatten().filter_map(Value::as_table);
     moments.extend(operations.filter_map(|operation| span(operation, "at")).map(|at| at.0));
     let bodies = plan.faults().iter().filter_map(|fault| fault.as_table()?.values().next()?.as_table());

@@ -14,7 +14,6 @@
 
 use core::mem;
 use core::ops::RangeBounds;
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use toml::Table;
@@ -26,6 +25,7 @@ use super::load;
 use super::plan::{Part, Plan, Redraw};
 use super::rewrite;
 use super::variants::Variants;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 
 /// The event budgets for reruns with different timings: one each for focusing on a few operations, removing parts, and
@@ -70,7 +70,7 @@ pub struct Shrinker<'a> {
     pub best: Plan,
     pub seen: Seen,
     /// The identities of the runs that did not fail in the same way, each with its event count.
-    missed: BTreeMap<u64, u64>,
+    missed: SortedMap<u64, u64>,
     /// The number of runs so far.
     pub runs: u64,
     /// The number of events in the runs that did not fail in the same way.
@@ -78,7 +78,7 @@ pub struct Shrinker<'a> {
     /// The number of random candidates generated so far.
     sampled: u64,
     /// The other failures encountered during the search, with their counts.
-    pub met: BTreeMap<Failure, u64>,
+    pub met: SortedMap<Failure, u64>,
     runner: Runner,
     search: &'a Search<'a>,
     tell: &'a dyn Fn(&Plan, u64),

@@ -7,7 +7,6 @@
 //! (Groce et al., 2012), these choices are made independently, because the conditions that trigger the failure are
 //! unknown. Half of the variants stay close to the original: they keep the last operations on the affected key.
 
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use super::attempt::{EVENTS_OF_START, Seen};
@@ -16,6 +15,7 @@ use super::focus::{self, Timed};
 use super::plan::{Part, Plan, Redraw};
 use super::rewrite;
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 
 /// The maximum number of operations in a variant, not counting those that the finding refers to.
@@ -122,7 +122,7 @@ impl<'a> Variants<'a> {
 
     /// Picks evenly spaced operations from `pool`, either before the failure or around the start of a fault. Returns
     /// the operations and the time of that failure or fault. The last fault before the failure is picked most often.
-    fn window(&self, pool: &[usize], is_close: bool, draws: &mut Stream) -> (BTreeSet<usize>, Duration) {
+    fn window(&self, pool: &[usize], is_close: bool, draws: &mut Stream) -> (SortedSet<usize>, Duration) {
         // Doubling the number of operations makes a race several times as likely, so small counts are rarely picked.
         let [one, other] = [(); 2].map(|()| draws.below(self.most.ilog2().into()));
         let count = 2usize << one.max(other);

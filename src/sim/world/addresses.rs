@@ -4,7 +4,6 @@
 //! last address that its sender has learned, whichever node listens there now. The name of a host, such as `n2`, always
 //! leads to that host, as a DNS name would. The seeds are such names.
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 use std::{format, vec};
 
@@ -13,6 +12,7 @@ use serde::Deserialize;
 
 use crate::base::id::{Address, NodeId};
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedMap;
 use crate::node::outbox::Target;
 
 /// The addresses that nodes advertise.
@@ -30,17 +30,17 @@ pub enum Addressing {
 #[derive(Clone, Debug, Hash)]
 pub struct Addresses {
     /// The host that each name leads to.
-    names: BTreeMap<Address, usize>,
+    names: SortedMap<Address, usize>,
     /// Every address that has been leased, with the host that has it now.
-    leases: BTreeMap<Address, Option<usize>>,
+    leases: SortedMap<Address, Option<usize>>,
     /// The peer addresses known to the process on each host.
-    books: Vec<BTreeMap<NodeId, Address>>,
+    books: Vec<SortedMap<NodeId, Address>>,
 }
 
 impl Addresses {
     pub fn new(names: impl Iterator<Item = Address>) -> Addresses {
-        let names: BTreeMap<Address, usize> = names.zip(0..).collect();
-        Addresses { books: vec![BTreeMap::new(); names.len()], names, leases: BTreeMap::new() }
+        let names: SortedMap<Address, usize> = names.zip(0..).collect();
+        Addresses { books: vec![SortedMap::new(); names.len()], names, leases: SortedMap::new() }
     }
 
     /// Records the addresses that the node on `host` has learned or forgotten.

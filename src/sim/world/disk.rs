@@ -10,12 +10,12 @@ mod faulty;
 mod inject;
 mod inode;
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use self::content::Content;
 use self::inode::Inode;
 use crate::base::rng::{Ppm, Stream};
+use crate::base::sorted::SortedMap;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
 use self::faulty::Faulty;
@@ -77,9 +77,9 @@ type NameChange = Vec<(FileName, Option<u64>)>;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SimDisk {
-    inodes: BTreeMap<u64, Inode>,
-    names: BTreeMap<FileName, u64>,
-    durable_names: BTreeMap<FileName, u64>,
+    inodes: SortedMap<u64, Inode>,
+    names: SortedMap<FileName, u64>,
+    durable_names: SortedMap<FileName, u64>,
     /// Directory changes that are not yet durable.
     name_changes: Vec<NameChange>,
     /// The number of directory changes that are already durable.
@@ -395,13 +395,13 @@ impl SimDisk {
     /// Drops each file that has no directory entry, unless a crash could restore its entry.
     fn forget_unnamed(&mut self) {
         let changes = self.name_changes.iter().flatten().filter_map(|(_, inode)| inode.as_ref());
-        let named: std::collections::BTreeSet<u64> =
+        let named: crate::base::sorted::SortedSet<u64> =
             self.names.values().chain(self.durable_names.values()).chain(changes).copied().collect();
         self.inodes.retain(|inode, _| named.contains(inode));
     }
 }
 
-fn apply(names: &mut BTreeMap<FileName, u64>, change: NameChange) {
+fn apply(names: &mut SortedMap<FileName, u64>, change: NameChange) {
     for (name, inode) in change {
         match inode {
             Some(inode) => drop(names.insert(name, inode)),

@@ -3,12 +3,13 @@
 //! Each step of the node keeps the host busy for a few microseconds of CPU time, plus any disk I/O time. Inputs that
 //! arrive in the meantime wait in a queue. Messages are sent once the step completes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::vec::Vec;
 
 use crate::base::id::{Address, NodeId, Zone};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::site::Site;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::node::config::Config;
@@ -161,9 +162,9 @@ pub struct Host {
     pub placement: Option<Placement>,
     plan: DiskPlan,
     cpu: Duration,
-    syncs: BTreeMap<u64, Sync>,
+    syncs: SortedMap<u64, Sync>,
     next_sync: u64,
-    jobs: BTreeMap<JobId, Job>,
+    jobs: SortedMap<JobId, Job>,
     boots: Stream,
     sync_latency: Stream,
     slow_syncs: Stream,
@@ -246,9 +247,9 @@ impl Host {
             placement: None,
             plan,
             cpu: cpu.unwrap_or_else(|| stream("host.cpu").between(CPU_MIN, CPU_MAX)),
-            syncs: BTreeMap::new(),
+            syncs: SortedMap::new(),
             next_sync: 0,
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             boots: stream("host.boot"),
             sync_latency: stream("disk.sync"),
             slow_syncs: stream("disk.slow"),

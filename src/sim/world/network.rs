@@ -9,10 +9,10 @@ mod shape;
 
 use core::mem;
 use std::boxed::Box;
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use crate::base::rng::{Ppm, Stream};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::timing::{Course, Subject};
 
@@ -114,7 +114,7 @@ pub struct Network {
     seed: u64,
     nodes: usize,
     /// The links that have carried a frame. A thousand-node cluster has a million links but uses only a few of them.
-    links: BTreeMap<u64, Box<Link>>,
+    links: SortedMap<u64, Box<Link>>,
     cuts: Vec<Cut>,
     disturbances: Vec<Disturbance>,
     counts: Counts,
@@ -128,7 +128,7 @@ impl Network {
             plan,
             nodes,
             seed,
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             cuts: Vec::new(),
             disturbances: Vec::new(),
             counts: Counts::default(),

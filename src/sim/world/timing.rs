@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::checksum::mix;
+use crate::base::sorted::OrderBy;
 use crate::base::time::{Duration, Instant};
 use crate::node::message::Message;
 
@@ -135,7 +136,7 @@ impl Hash for Timing {
 
 impl Timing {
     pub fn listed(mut choices: Vec<Choice>) -> Timing {
-        choices.sort_by_key(|choice| (choice.subject, choice.at));
+        choices.order_by_key(|choice| (choice.subject, choice.at));
         Timing { used: std::vec![false; choices.len()], listed: Some(choices.into()), ..Timing::default() }
     }
 
@@ -218,7 +219,7 @@ impl Timing {
         let used = listed.filter(|(_, is_used)| **is_used).map(|(choice, _)| choice);
         let mut made: Vec<(Choice, bool)> = used.map(|choice| (*choice, false)).collect();
         made.extend(self.drawn.iter().flatten());
-        made.sort_by_key(|(choice, _)| (choice.subject, choice.at));
+        made.order_by_key(|(choice, _)| (choice.subject, choice.at));
         // A calm choice must be listed only if its event would otherwise consume the next listed choice.
         let mut kept: Vec<Choice> = Vec::new();
         for (choice, is_calm) in made.into_iter().rev() {

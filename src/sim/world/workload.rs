@@ -18,7 +18,6 @@ pub mod script;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::{String, ToString};
 use std::sync::Arc;
@@ -27,6 +26,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClusterId, RequestId};
 use crate::base::rng::{Ppm, Stream};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::causal::context;
 use crate::node::request::{Options, Request};
@@ -130,12 +130,12 @@ pub struct Client {
     due: Instant,
     /// For sessions: the context of everything the client has seen for each key. For listed operations without
     /// sessions: the context from the last response for each key. Clones of a world share this map (copy-on-write).
-    seen: Arc<BTreeMap<Bytes, Bytes>>,
+    seen: Arc<SortedMap<Bytes, Bytes>>,
     next: Option<Next>,
     /// The context of the client's last write to each key, used for writes with stale contexts.
-    written: Arc<BTreeMap<Bytes, Bytes>>,
+    written: Arc<SortedMap<Bytes, Bytes>>,
     /// One member of each set, as returned by the client's last read of that set.
-    members: BTreeMap<Bytes, Bytes>,
+    members: SortedMap<Bytes, Bytes>,
     pub open: Option<Open>,
     /// Whether a timeout check is scheduled.
     pub watched: bool,
@@ -166,7 +166,7 @@ impl Client {
             seen: Arc::default(),
             next: None,
             written: Arc::default(),
-            members: BTreeMap::new(),
+            members: SortedMap::new(),
             open: None,
             watched: false,
         }

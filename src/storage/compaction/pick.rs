@@ -12,11 +12,11 @@
 //! deletes can be dropped (Sarkar et al., "Lethe", SIGMOD 2020). A [reclamation](crate::storage::reclaim) moves
 //! all older tables down.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::storage::config::Config;
 use crate::storage::levels::{LAST_LEVEL, LEVELS, Levels};
 use crate::storage::table::TableMeta;
@@ -51,7 +51,7 @@ impl Choice {
     /// Returns whether the tables can be moved unchanged, which is the case if there is nothing to merge or drop.
     pub fn is_move(&self) -> bool {
         let mut by_key: Vec<_> = self.upper.iter().collect();
-        by_key.sort_by(|a, b| a.first.cmp(&b.first));
+        by_key.order_by(|a, b| a.first.cmp(&b.first));
         let disjoint = by_key.windows(2).all(|pair| pair[0].last < pair[1].first);
         let has_deletes = self.upper.iter().any(|table| table.deletes > 0);
         self.from < self.into && disjoint && self.lower.is_empty() && !(self.is_last && has_deletes)
@@ -93,7 +93,7 @@ fn scores(levels: &Levels, config: &Config, shape: &Shape) -> Vec<(u64, u8)> {
     });
     let mut scores: Vec<(u64, u8)> = core::iter::once((level0, 0)).chain(deeper).collect();
     scores.retain(|score| score.0 >= 1000);
-    scores.sort_by_key(|(score, level)| (core::cmp::Reverse(*score), *level));
+    scores.order_by_key(|(score, level)| (core::cmp::Reverse(*score), *level));
     scores
 }
 
@@ -104,7 +104,7 @@ fn scores(levels: &Levels, config: &Config, shape: &Shape) -> Vec<(u64, u8)> {
 /// that level. In addition, no table moves to a level where it would overlap a damaged table. All other compactions
 /// continue, and tables that cannot leave level 0 are merged with each other. As a result, writes do not stall, and
 /// reads do not have to search a growing number of tables.
-pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option<Choice> {
+pub fn pick(levels: &Levels, config: &Config, damaged: &SortedSet<u64>) -> Option<Choice> {
     let shape = shape(levels, config);
     let due = scores(levels, config, &shape);
     let of_size = due.into_iter().find_map(|(_, level)| match level {
@@ -122,7 +122,7 @@ pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option
 }
 
 /// Returns the next compaction that moves a table towards the last level, among the tables with no write after `until`.
-pub fn sink(levels: &Levels, config: &Config, until: u64, damaged: &BTreeSet<u64>) -> Option<Choice> {
+pub fn sink(levels: &Levels, config: &Config, until: u64, damaged: &SortedSet<u64>) -> Option<Choice> {
     let is_old = |table: &TableMeta| table.newest <= until;
     let level0 = from_level0(levels, 1, shape(levels, config).base, damaged);
     level0
@@ -133,7 +133,7 @@ pub fn sink(levels: &Levels, config: &Config, until: u64, damaged: &BTreeSet<u64
 /// Returns a substitute for a compaction of level 0 that fits in the [headroom](crate::storage::headroom). After a
 /// burst of writes, level 0 and the base level may both be several times too large to be merged at once. The deeper
 /// levels therefore go first, and level 0 follows a few tables at a time.
-pub fn frugal(levels: &Levels, config: &Config, choice: &Choice, damaged: &BTreeSet<u64>) -> Option<Choice> {
+pub fn frugal(levels: &Levels, config: &Config, choice: &Choice, damaged: &SortedSet<u64>) -> Option<Choice> {
     if choice.from > 0 || choice.into == 0 {
         return None;
     }
@@ -164,12 +164,12 @@ pub fn cuts(levels: &Levels, config: &Config, choice: &Choice) -> Vec<Bytes> {
 }
 
 /// Returns the compaction that rewrites one table within its level, or `None` if the table is gone or damaged.
-pub fn in_place(levels: &Levels, number: u64, damaged: &BTreeSet<u64>) -> Option<Choice> {
+pub fn in_place(levels: &Levels, number: u64, damaged: &SortedSet<u64>) -> Option<Choice> {
     let (level, table) = levels.find(number).filter(|_| !damaged.contains(&number))?;
     Some(Choice { upper: alloc::vec![table], lower: Vec::new(), from: level, into: level, is_last: false })
 }
 
-fn from_level0(levels: &Levels, least: u32, base: u8, damaged: &BTreeSet<u64>) -> Option<Choice> {
+fn from_level0(levels: &Levels, least: u32, base: u8, damaged: &SortedSet<u64>) -> Option<Choice> {
     let level0 = levels.level(0);
     let sound = level0.iter().rposition(|table| damaged.contains(&table.number)).map_or(0, |at| at + 1);
     let upper = level0.get(sound..).filter(|tables| tables.len() >= least as usize)?;
@@ -181,7 +181,7 @@ fn from_level0(levels: &Levels, least: u32, base: u8, damaged: &BTreeSet<u64>) -
 fn within_level0(
     newest_first: &[Arc<TableMeta>],
     config: &Config,
-    damaged: &BTreeSet<u64>,
+    damaged: &SortedSet<u64>,
 ) -> Option<Choice> {
     let (mut upper, mut bytes, mut entries) = (Vec::new(), 0u64, 0u64);
     for table in newest_first.iter().take_while(|table| !damaged.contains(&table.number)) {
@@ -201,7 +201,7 @@ fn within_level0(
 fn least_overlap(
     levels: &Levels,
     level: u8,
-    damaged: &BTreeSet<u64>,
+    damaged: &SortedSet<u64>,
     wanted: impl Fn(&TableMeta) -> bool,
 ) -> Option<Choice> {
     let tables = levels.level(level).iter().filter(|table| !damaged.contains(&table.number) && wanted(table));
@@ -220,7 +220,7 @@ fn choose(
     upper: Vec<Arc<TableMeta>>,
     from: u8,
     into: u8,
-    damaged: &BTreeSet<u64>,
+    damaged: &SortedSet<u64>,
 ) -> Option<Choice> {
     assert!(from < into && into <= LAST_LEVEL, "tables must move to a deeper level");
     let first: &Bytes = upper.iter().map(|table| &table.first).min()?;
@@ -264,17 +264,17 @@ mod tests {
 
     #[test]
     fn no_compaction_is_picked_below_the_threshold() {
-        assert_eq!(pick(&example(), &config(4), &BTreeSet::new()), None);
+        assert_eq!(pick(&example(), &config(4), &SortedSet::new()), None);
     }
 
     #[test]
     fn all_level_0_tables_are_picked_along_with_overlapping_tables() {
         // The last level contains 4200 bytes, more than a full level 0 (3 * 1050), so level 0 is compacted into the
         // second-to-last level.
-        let choice = pick(&example(), &config(3), &BTreeSet::new());
+        let choice = pick(&example(), &config(3), &SortedSet::new());
         assert_eq!(numbers(choice), Some((0, alloc::vec![7, 6, 5], 5, alloc::vec![])));
         let large = Config { memtable_bytes: 4200, ..config(3) };
-        let choice = pick(&example(), &large, &BTreeSet::new()).expect("level 0 is full");
+        let choice = pick(&example(), &large, &SortedSet::new()).expect("level 0 is full");
         assert!(choice.is_last && !choice.is_move());
         assert_eq!(numbers(Some(choice)), Some((0, alloc::vec![7, 6, 5], 6, alloc::vec![2, 3])));
     }
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn a_frugal_compaction_drains_the_deeper_levels_and_then_takes_the_oldest_tables() {
         let frugal = |levels: &Levels| {
-            let (config, none) = (Config { memtable_bytes: 4200, ..config(2) }, BTreeSet::new());
+            let (config, none) = (Config { memtable_bytes: 4200, ..config(2) }, SortedSet::new());
             numbers(frugal(levels, &config, &sink(levels, &config, u64::MAX, &none)?, &none))
         };
         assert_eq!(frugal(&example()), Some((0, alloc::vec![6, 5], 6, alloc::vec![2, 3])));
@@ -305,7 +305,7 @@ mod tests {
     fn a_merge_within_level_0_never_produces_a_huge_table() {
         let large = |number| (0, TableMeta { entries: MERGED_ENTRIES_MAX / 2, ..table(number, "a", "z") });
         let levels = levels(&[large(7), large(6), large(5), (6, table(3, "a", "z"))]);
-        let merged = pick(&levels, &Config { memtable_bytes: 4200, ..config(2) }, &BTreeSet::from([3]));
+        let merged = pick(&levels, &Config { memtable_bytes: 4200, ..config(2) }, &SortedSet::from([3]));
         assert_eq!(numbers(merged), Some((0, alloc::vec![7, 6], 0, alloc::vec![])));
     }
 
@@ -327,7 +327,7 @@ mod tests {
             (0, large),
             (6, table(3, "a", "z")),
         ]);
-        let merged = super::pick(&tiered, &config(3), &BTreeSet::from([3]));
+        let merged = super::pick(&tiered, &config(3), &SortedSet::from([3]));
         assert_eq!(
             numbers(merged),
             Some((0, alloc::vec![7, 6, 5], 0, alloc::vec![])),
@@ -346,11 +346,11 @@ mod tests {
             let key = alloc::string::String::from(name);
             tables.push((6, table(number, &key, &key)));
         }
-        let choice = pick(&levels(&tables), &config(4), &BTreeSet::new());
+        let choice = pick(&levels(&tables), &config(4), &SortedSet::new());
         assert_eq!(numbers(choice), Some((5, alloc::vec![12], 6, alloc::vec![26])));
         tables.remove(0);
         assert_eq!(
-            pick(&levels(&tables), &config(4), &BTreeSet::new()),
+            pick(&levels(&tables), &config(4), &SortedSet::new()),
             None,
             "a level of 2100 bytes should be below its target size"
         );
@@ -359,13 +359,13 @@ mod tests {
     #[test]
     fn non_overlapping_tables_are_moved_without_a_merge() {
         let sequential = levels(&[(0, table(3, "e", "f")), (0, table(2, "c", "d")), (6, table(1, "a", "b"))]);
-        let choice = pick(&sequential, &config(2), &BTreeSet::new()).expect("level 0 is full");
+        let choice = pick(&sequential, &config(2), &SortedSet::new()).expect("level 0 is full");
         assert!(choice.is_move());
         let overlapping = levels(&[(0, table(3, "e", "f")), (0, table(2, "c", "e"))]);
-        assert!(!pick(&overlapping, &config(2), &BTreeSet::new()).expect("level 0 is full").is_move());
+        assert!(!pick(&overlapping, &config(2), &SortedSet::new()).expect("level 0 is full").is_move());
         let deletes = TableMeta { deletes: 1, ..table(3, "e", "f") };
         let deleting = levels(&[(0, deletes), (0, table(2, "c", "d"))]);
-        assert!(!pick(&deleting, &config(2), &BTreeSet::new()).expect("level 0 is full").is_move());
+        assert!(!pick(&deleting, &config(2), &SortedSet::new()).expect("level 0 is full").is_move());
     }
 
     #[test]
@@ -376,7 +376,7 @@ mod tests {
             let below = TableMeta { newest, ..table(2, "b", "d") };
             let many = (10..60).map(|n| (6, table(n, &alloc::format!("x{n}"), &alloc::format!("x{n}"))));
             let tables: Vec<_> = [(5, upper), (6, below)].into_iter().chain(many).collect();
-            numbers(pick(&levels(&tables), &config(4), &BTreeSet::new()))
+            numbers(pick(&levels(&tables), &config(4), &SortedSet::new()))
         };
         let sinks = Some((5, alloc::vec![1], 6, alloc::vec![2]));
         assert_eq!(picked(TableMeta { entries: 11, ..deleting(1, 100) }, 100), None);
@@ -391,7 +391,7 @@ mod tests {
         let is_last = |first, last| {
             let levels =
                 levels(&[(4, table(3, "m", "n")), (5, table(2, "c", "w")), (6, table(1, first, last))]);
-            choose(&levels, levels.level(4).to_vec(), 4, 5, &BTreeSet::new())
+            choose(&levels, levels.level(4).to_vec(), 4, 5, &SortedSet::new())
                 .expect("nothing is damaged")
                 .is_last
         };
@@ -400,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_reclamation_moves_only_old_tables() {
-        let sunk = |levels: &Levels, until| numbers(sink(levels, &config(9), until, &BTreeSet::new()));
+        let sunk = |levels: &Levels, until| numbers(sink(levels, &config(9), until, &SortedSet::new()));
         assert_eq!(sunk(&example(), 4), None);
         assert_eq!(sunk(&example(), 5), Some((0, alloc::vec![7, 6, 5], 6, alloc::vec![2, 3])));
         let deeper = levels(&[(5, table(3, "a", "c")), (6, table(1, "b", "d"))]);
@@ -415,7 +415,7 @@ mod tests {
         let last = (10..50).map(|n| (6, table(n, &alloc::format!("x{n}"), &alloc::format!("x{n}"))));
         let levels = levels(&last.chain([(0, table(99, "a", "z"))]).collect::<Vec<_>>());
         let config = Config { table_bytes: 1050, memtable_bytes: 9_000, ..config(1) };
-        let choice = pick(&levels, &config, &BTreeSet::new()).expect("level 0 is full");
+        let choice = pick(&levels, &config, &SortedSet::new()).expect("level 0 is full");
         assert_eq!(
             (choice.into, cuts(&levels, &config, &choice)),
             (5, ["x26", "x42"].map(Bytes::from).into())
@@ -425,7 +425,7 @@ mod tests {
     #[test]
     fn levels_above_the_base_are_emptied() {
         let shrunk = levels(&[(2, table(1, "a", "c")), (6, table(2, "x", "z"))]);
-        let choice = pick(&shrunk, &config(4), &BTreeSet::new()).expect("level 2 is above the base");
+        let choice = pick(&shrunk, &config(4), &SortedSet::new()).expect("level 2 is above the base");
         assert!(choice.is_move());
         assert_eq!(numbers(Some(choice)), Some((2, alloc::vec![1], 3, alloc::vec![])));
     }

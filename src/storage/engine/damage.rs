@@ -5,12 +5,12 @@
 //! continues to work. The engine reports the affected key ranges, and the node fetches the entries in these ranges from
 //! other replicas. A repair then rewrites the table without the damaged blocks.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Compaction, Engine, EngineStatus, ManifestScrub, Purpose, Scrubbing, Work};
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::disk::{Disk, DiskError};
 use crate::storage::compaction::merge::{Merge, MergeSource};
 use crate::storage::error::{Operation, ReadError, RepairError};
@@ -54,7 +54,7 @@ impl Engine {
 
     /// Returns the number of tables with known damage.
     pub fn damaged_tables(&self) -> u64 {
-        let tables: BTreeSet<u64> = self.damaged.iter().map(|(table, _)| *table).collect();
+        let tables: SortedSet<u64> = self.damaged.iter().map(|(table, _)| *table).collect();
         tables.len() as u64
     }
 

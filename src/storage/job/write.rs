@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::OrderBy;
 use crate::disk::{Disk, DiskError, SyncTarget};
 use crate::storage::cache::BlockId;
 use crate::storage::compaction::merge::{Merge, MergeSource};
@@ -138,7 +139,7 @@ impl WriteJob {
     /// Returns a job that merges a batch with tables of the last level. The tables take precedence.
     pub fn ingest(config: &Config, input: IngestInput, numbers: Range<u64>) -> WriteJob {
         let IngestInput { entries, tables, mut cuts } = input;
-        cuts.sort_by(|one, other| other.before.cmp(&one.before));
+        cuts.order_by(|one, other| other.before.cmp(&one.before));
         let newest = tables.iter().map(|table| table.newest).max().unwrap_or(0);
         let sources =
             [MergeSource::tables(Run::new(tables)), MergeSource::Memory(MemtableCursor::new(entries))];

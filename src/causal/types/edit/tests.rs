@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, last_before};
 use crate::causal::types::part::{Cleared, Counted, RECENT_MAX, Step};
 use crate::causal::types::view::{Leaf, View};
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec;
 use proptest::prelude::*;
@@ -401,7 +401,7 @@ proptest! {
         steps in proptest::collection::vec((0usize..3, 0u64..20, 0usize..3), 0..40),
     ) {
         let mut replicas = [Siblings::default(), Siblings::default(), Siblings::default()];
-        let mut asked = alloc::collections::BTreeMap::new();
+        let mut asked = crate::base::sorted::SortedMap::new();
         for (at, number, from) in steps {
             // All attempts at a request apply the same increment, so the amount depends only on the request number.
             let step = number as i64 * 7 - 60;
@@ -430,11 +430,11 @@ proptest! {
         let mut replicas = [Siblings::default(), Siblings::default(), Siblings::default()];
         // `adds` maps each addition to the requests that its part represents. `removals` maps each removal to the
         // requests that it undid.
-        let mut adds: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();
-        let mut removals: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();
+        let mut adds: SortedMap<Dot, SortedSet<u64>> = SortedMap::new();
+        let mut removals: SortedMap<Dot, SortedSet<u64>> = SortedMap::new();
         for (at, number, takes_out, from) in acts {
             let replica = &mut replicas[at];
-            let held: BTreeSet<u64> = replica.parts().iter().flat_map(|part| adds[&part.dot].clone()).collect();
+            let held: SortedSet<u64> = replica.parts().iter().flat_map(|part| adds[&part.dot].clone()).collect();
             if takes_out {
                 let dot = replica.edit(by(at as u64), &top(Update::TakeOut(member.clone()))).expect("a set").dot;
                 removals.insert(dot, held);
@@ -448,9 +448,9 @@ proptest! {
         }
         let [a, b, c] = replicas;
         let all = merged(&merged(&a, &b), &c);
-        let known = |(dot, numbers): (&Dot, &BTreeSet<u64>)| all.clock().covers(*dot).then(|| numbers.clone());
-        let added: BTreeSet<u64> = adds.iter().filter_map(known).flatten().collect();
-        let removed: BTreeSet<u64> = removals.iter().filter_map(known).flatten().collect();
+        let known = |(dot, numbers): (&Dot, &SortedSet<u64>)| all.clock().covers(*dot).then(|| numbers.clone());
+        let added: SortedSet<u64> = adds.iter().filter_map(known).flatten().collect();
+        let removed: SortedSet<u64> = removals.iter().filter_map(known).flatten().collect();
         prop_assert!(added.is_subset(&removed) || !all.parts().is_empty(), "{:?}", all);
     }
 

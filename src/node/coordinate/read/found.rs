@@ -2,6 +2,7 @@
 
 use crate::base::few::Few;
 use crate::base::id::ClusterId;
+use crate::base::sorted::OrderBy;
 use crate::causal::context;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
@@ -23,7 +24,7 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx:
         Some(Found { value, stamp: version.stamp, dot: version.dot, until })
     });
     let mut values: Few<Found, 1> = values.collect();
-    values.sort_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
+    values.order_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
     let last = stored.last_written();
     let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
     let context = asker.context(|| match ctx.is_strong(key) {

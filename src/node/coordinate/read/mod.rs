@@ -32,6 +32,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
+use crate::base::sorted::OrderBy;
 use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
@@ -417,7 +418,7 @@ fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerRe
     order.retain(|node| *node != ctx.me());
     if needs_copy {
         let lag = |node| ctx.responses.reads.lag(node, ctx.now.mono);
-        order.sort_by_key(|&node| (!ctx.responds(node), placement.gains(node, slot), lag(node)));
+        order.order_by_key(|&node| (!ctx.responds(node), placement.gains(node, slot), lag(node)));
     }
     order
 }

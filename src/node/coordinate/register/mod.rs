@@ -21,13 +21,13 @@ pub mod hand;
 pub mod round;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::siblings::Siblings;
@@ -63,10 +63,10 @@ const YIELDS_LIKE: u32 = 4;
 /// The register requests that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Registers {
-    tasks: BTreeMap<OpId, RegisterTask>,
-    rounds: BTreeMap<Bytes, Box<Round>>,
+    tasks: SortedMap<OpId, RegisterTask>,
+    rounds: SortedMap<Bytes, Box<Round>>,
     /// A map from each outstanding query to its register's key.
-    questions: BTreeMap<OpId, Bytes>,
+    questions: SortedMap<OpId, Bytes>,
     hand: Hand,
     /// The highest ballot round that this node has used or learned of.
     highest: u64,

@@ -341,9 +341,9 @@ fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     proposer.answer(op, 3, RegisterAnswer::Accepted);
     let refused = RegisterAnswer::Refused(both.ballot().expect("a register").next());
     (1..=2).for_each(|node| proposer.answer(op, node, refused.clone()));
-    let mut tasks = proposer.registers.tasks.iter();
     let is_delete = |task: &RegisterTask| matches!(task.request.command, Command::Delete { .. });
-    let (&delete, _) = tasks.find(|(_, task)| is_delete(task)).expect("the delete is waiting");
+    let (&delete, _) =
+        proposer.registers.tasks.iter().find(|(_, task)| is_delete(task)).expect("the delete is waiting");
     let Proposer { bench, registers, .. } = &mut proposer;
     bench.act(|replica, ctx| registers.expire(delete, replica, ctx));
     assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));

@@ -13,10 +13,10 @@
 //! An edit builds on the coordinator's copy, which may lack an acknowledged write. Where that matters, the coordinator
 //! first [catches up](must_catch_up). Such a query ends as soon as the answers form a write quorum.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::causal::types::edit::{Edit, Update};
 use crate::node::consistency::Consistency;
@@ -207,7 +207,7 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
 
 /// The writes that are waiting for answers, indexed by the query's operation ID.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Questions(BTreeMap<OpId, Question>);
+pub struct Questions(SortedMap<OpId, Question>);
 
 impl Questions {
     /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas. A strict query

@@ -5,11 +5,12 @@
 //! along. Each has its own dot and result, but only the last state is stored and sent, and its acknowledgements count
 //! for the whole group.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 use crate::causal::types::edit::Edit;
 use crate::node::consistency::Consistency;
@@ -24,7 +25,7 @@ const IN_FLIGHT_FACTOR: usize = 64;
 
 /// The large keys that are being edited.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Groups(BTreeMap<Bytes, Vec<Edits>>);
+pub struct Groups(SortedMap<Bytes, Vec<Edits>>);
 
 /// The edits of one key that have the same consistency settings. They never wait for others, which may be much slower.
 #[derive(Clone, Debug, Default, Hash)]

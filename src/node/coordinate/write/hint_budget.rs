@@ -3,10 +3,9 @@
 //! A stand-in never drops a hint that it has acknowledged. While only one replica is down, most writes reach their
 //! quorum without that hint. If such hints filled every stand-in, writes would fail as soon as a second replica did.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use crate::base::checksum::state_hash;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::node::context::Context;
 use crate::node::coordinate::seats::only_dead_replica;
 use crate::node::coordinate::write::state::WriteOp;
@@ -18,9 +17,9 @@ const OVERHEAD: usize = 96;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct HintBudget {
     /// The size of each hint, by the hash of its key. An overwrite merges into the existing hint.
-    sizes: BTreeMap<u64, usize>,
+    sizes: SortedMap<u64, usize>,
     spent: usize,
-    targets: BTreeSet<NodeId>,
+    targets: SortedSet<NodeId>,
 }
 
 impl HintBudget {

@@ -1,7 +1,6 @@
 //! Assigns a dot to a write. Also determines the write's stamp, the versions that it replaces, and the context returned
 //! to the client.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -10,6 +9,7 @@ use crate::base::limits::{
     ACTORS_MAX, ACTORS_MERGED_MAX, N_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX,
     siblings_bytes_max,
 };
+use crate::base::sorted::SortedSet;
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -575,7 +575,7 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
 /// Returns the weight of the parts that have room of their own: records, and a counter's parts beyond its first.
 /// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
 fn bookkeeping(parts: &[TypedPart]) -> usize {
-    let mut counters = BTreeSet::new();
+    let mut counters = SortedSet::new();
     let extra =
         parts.iter().filter(|part| part.is_record() || part.is_of_counter() && !counters.insert(&part.field));
     extra.map(TypedPart::weight).sum()

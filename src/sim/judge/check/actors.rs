@@ -3,10 +3,10 @@
 //! determine what it lost in a crash. Each table repair raises the limit by two. Two groups of actors are not counted:
 //! those that a node uses while serving as a stand-in, and those of nodes whose disks have been damaged by a fault.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
@@ -20,7 +20,7 @@ pub fn check(probe: &Probe, ghost: &Ghost) -> Check {
     let mut most = 0;
     for (name, key) in &probe.keys {
         let held = key.merged();
-        let mut actors: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut actors: SortedMap<NodeId, usize> = SortedMap::new();
         for actor in held.clock().actors().into_iter().filter(|actor| !actor.is_guest()) {
             *actors.entry(actor.node).or_default() += 1;
         }

@@ -4,11 +4,11 @@
 //! The counters that nodes assign have gaps, at least after each restart, so a clock built from individual dots would
 //! have to store each dot separately. Such a clock would be slow, and the checks compare many clocks.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
+use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::judge::check::responses::responses;
@@ -23,7 +23,7 @@ pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a O
 
 /// The sorted counters of the known writes, grouped by actor.
 #[derive(Debug, Default)]
-pub struct Dense(BTreeMap<Actor, Vec<u64>>);
+pub struct Dense(SortedMap<Actor, Vec<u64>>);
 
 impl Dense {
     /// Collects the known writes from the operations on one key.

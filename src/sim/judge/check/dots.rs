@@ -3,10 +3,10 @@
 //! The response to an acknowledged write contains the write's dot. Dots that belong to no acknowledged write are
 //! *anonymous*: they come from writes of unknown outcome.
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use crate::base::id::RequestId;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
@@ -16,7 +16,7 @@ use crate::sim::world::operation::{Class, End, Operation};
 pub struct Dots<'a> {
     /// The acknowledged writes of each actor, sorted by counter. A dot acknowledged for several attempts of the same
     /// request appears only once.
-    acknowledged: BTreeMap<Actor, Vec<Named<'a>>>,
+    acknowledged: SortedMap<Actor, Vec<Named<'a>>>,
     /// The sorted start times of writes that may have an unreported dot: attempts with an unknown outcome, and
     /// two-round writes.
     unknown: Vec<Instant>,
@@ -47,8 +47,8 @@ struct Named<'a> {
 
 impl<'a> Dots<'a> {
     pub fn of(operations: &[&'a Operation]) -> Dots<'a> {
-        let mut first: BTreeMap<RequestId, Instant> = BTreeMap::new();
-        let mut dots = Dots { acknowledged: BTreeMap::new(), unknown: Vec::new() };
+        let mut first: SortedMap<RequestId, Instant> = SortedMap::new();
+        let mut dots = Dots { acknowledged: SortedMap::new(), unknown: Vec::new() };
         for &write in operations.iter().filter(|operation| operation.is_write()) {
             let mut began = write.start;
             if let Some(request) = write.request {
@@ -74,7 +74,7 @@ impl<'a> Dots<'a> {
         }
         dots.unknown.sort_unstable();
         for of_actor in dots.acknowledged.values_mut() {
-            of_actor.sort_by_key(|named| (named.counter, named.began));
+            of_actor.order_by_key(|named| (named.counter, named.began));
             of_actor.dedup_by_key(|named| named.counter);
             let mut latest = 0;
             for at in 0..of_actor.len() {

@@ -33,13 +33,13 @@
 //! Clocks are exact sets of writes, so "covers" has neither false positives nor false negatives. No two requests for a
 //! key may share a dot.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -94,7 +94,7 @@ fn check_key(
 ) -> u64 {
     let writes: Vec<&Operation> = operations.iter().copied().filter(|one| one.is_write()).collect();
     let mut acknowledged = 0;
-    let mut dots: BTreeMap<Dot, &Operation> = BTreeMap::new();
+    let mut dots: SortedMap<Dot, &Operation> = SortedMap::new();
     let (mut known, mut is_reported) = (None, false);
     // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
     // examines the values of edited keys.

@@ -3,11 +3,11 @@
 //! No client sees these structures. A wrong tree hides a difference between replicas, and a key without its index entry
 //! occupies disk space for ever.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::causal::siblings::SiblingsRef;
 use crate::node::replica::keyspace;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -42,10 +42,10 @@ pub fn check(hosts: &[Host]) -> Check {
 /// A summary of one store.
 #[derive(Default)]
 struct Contents {
-    registers: BTreeSet<Bytes>,
+    registers: SortedSet<Bytes>,
     /// The keys that need an entry in each index, and the keys that have one.
-    expiring: [BTreeSet<Bytes>; 2],
-    swept: [BTreeSet<Bytes>; 2],
+    expiring: [SortedSet<Bytes>; 2],
+    swept: [SortedSet<Bytes>; 2],
     is_reindexing: bool,
 }
 

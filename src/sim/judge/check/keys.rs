@@ -1,12 +1,12 @@
 //! Groups a history by key.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::map::Map;
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -17,7 +17,7 @@ use crate::sim::world::operation::{Class, End, Kind, Operation};
 /// Groups operations by key, preserving history order within each key.
 pub fn by_key<'a>(
     history: impl IntoIterator<Item = &'a Operation>,
-) -> BTreeMap<&'a Bytes, Vec<&'a Operation>> {
+) -> SortedMap<&'a Bytes, Vec<&'a Operation>> {
     let (mut numbers, mut keys) = (Map::default(), Vec::new());
     for operation in history {
         let number = *numbers.get_or_insert_with(&operation.key, || {
@@ -77,8 +77,8 @@ impl<'a> Answers<'a> {
                 answers.plain.push((operation, Rc::new(dense.clock(&seen))));
             }
         }
-        answers.writes.sort_by_key(|write| (write.0, write.1));
-        answers.reads.sort_by_key(|read| read.0.start);
+        answers.writes.order_by_key(|write| (write.0, write.1));
+        answers.reads.order_by_key(|read| read.0.start);
         answers
     }
 }
@@ -86,7 +86,7 @@ impl<'a> Answers<'a> {
 /// Returns the sorted start times of the writes that did not overlap another write and were not retried.
 fn alone(operations: &[&Operation]) -> Vec<Instant> {
     // The response to a retry does not show what the first attempt replaced, so retried writes are omitted.
-    let mut tries = BTreeMap::new();
+    let mut tries = SortedMap::new();
     for request in operations.iter().filter_map(|operation| operation.request) {
         *tries.entry(request).or_insert(0) += 1;
     }
@@ -97,7 +97,7 @@ fn alone(operations: &[&Operation]) -> Vec<Instant> {
         .collect();
     writes.sort_unstable();
     let retried = operations.iter().filter(|one| one.request.is_some_and(|request| tries[&request] > 1));
-    let retried: BTreeSet<Instant> = retried.map(|operation| operation.start).collect();
+    let retried: SortedSet<Instant> = retried.map(|operation| operation.start).collect();
     let (mut alone, mut latest) = (Vec::new(), Instant::ZERO);
     for (at, &(start, end)) in writes.iter().enumerate() {
         if latest <= start && !retried.contains(&start) && writes.get(at + 1).is_none_or(|next| next.0 >= end)

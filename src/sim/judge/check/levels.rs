@@ -6,11 +6,11 @@
 //! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
 //! stored on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::sorted::SortedMap;
 use crate::causal::context;
 use crate::node::config::Config;
 use crate::node::consistency::{Consistency, Durability, Options};
@@ -26,7 +26,7 @@ pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> 
     let mut findings = Findings::default();
     // Levels such as `quorum` and `all` depend on the actual number of replicas, which can be less than N.
     let fewest = scenario.fewest_replicas();
-    let mut by_n: BTreeMap<u8, Vec<Asked>> = BTreeMap::new();
+    let mut by_n: SortedMap<u8, Vec<Asked>> = SortedMap::new();
     let (mut reads, mut writes) = (0u64, 0u64);
     // Consistency levels have no effect on registers.
     for operation in history.iter().filter(|operation| !operation.is_strong) {

@@ -3,11 +3,11 @@
 //!
 //! Until a value expires, [`visibility`](super::visibility) requires reads to return it like any other value.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::probe::{Key, Probe};
@@ -17,12 +17,12 @@ use crate::sim::world::operation::{Class, End, Kind, Operation};
 /// keys. Returns `None` if the history contains no expiring values.
 pub fn check(history: &[Operation]) -> Option<Check> {
     history.iter().find(|operation| operation.lifetime.is_some())?;
-    let changed: BTreeSet<&Bytes> =
+    let changed: SortedSet<&Bytes> =
         history.iter().filter(|one| one.kind.is_relative()).map(|one| &one.key).collect();
     let history: &[&Operation] =
         &history.iter().filter(|one| !changed.contains(&one.key)).collect::<Vec<_>>();
     let puts = history.iter().filter_map(|put| Some((put.put()?, (put, put.lifetime?))));
-    let puts: BTreeMap<&Bytes, _> = puts.collect();
+    let puts: SortedMap<&Bytes, _> = puts.collect();
     let (mut findings, mut returned) = (Findings::default(), 0);
     for read in history {
         let End::Found { values, .. } = &read.result else { continue };
@@ -43,7 +43,7 @@ pub fn check(history: &[Operation]) -> Option<Check> {
 /// if all the others had ended before it began, by a margin that exceeds the difference between any two clocks.
 fn find_hidden(history: &[&Operation], findings: &mut Findings) {
     // Each write is paired with the time at which the earlier writes to its key had all ended.
-    let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> =
+    let mut writes: SortedMap<&Bytes, Vec<(&Operation, u64)>> =
         history.iter().filter(|one| one.lifetime.is_some()).map(|one| (&one.key, Vec::new())).collect();
     for write in history.iter().filter(|one| one.is_write() && one.class() != Class::Rejected) {
         if let Some(earlier) = writes.get_mut(&write.key) {

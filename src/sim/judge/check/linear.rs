@@ -24,6 +24,7 @@ use std::vec::Vec;
 use self::search::Answer;
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::OrderBy;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::judgement::{Held, Judgement};
 use crate::sim::judge::check::keys::by_key;
@@ -100,7 +101,7 @@ fn answer(cluster: ClusterId, operations: &[&Operation], places_max: usize) -> (
 /// so a binary search suffices.
 fn first_without_order<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> &'a Operation {
     let mut ended: Vec<&Operation> = operations.iter().copied().filter(|one| one.end.is_some()).collect();
-    ended.sort_by_key(|operation| operation.end);
+    ended.order_by_key(|operation| operation.end);
     let first = ended.partition_point(|last| {
         let begun = operations.iter().filter(|one| Some(one.start) <= last.end);
         let begun: Vec<Operation> = begun

@@ -4,11 +4,11 @@
 //! Such a write is *final* for a page if it ended before the request began and has replaced every write that could
 //! have the opposite effect. The check skips the keys without a final write, and those that the page marks as disputed.
 
-use std::collections::BTreeSet;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
 use crate::causal::context;
 use crate::ring::token::slot_of;
@@ -55,7 +55,7 @@ fn check_pages(
             let text = format!("a listing through n{} at {start} {what}", host + 1);
             Finding::new(kind, text).key(key).on_host(*host).at(*end)
         };
-        let listed: BTreeSet<&Bytes> = page.keys.iter().map(|(key, _)| key).collect();
+        let listed: SortedSet<&Bytes> = page.keys.iter().map(|(key, _)| key).collect();
         for key in listed.iter().filter(|&&key| !is_covered(key) || !writes.contains_key(key)) {
             findings
                 .add(|| finding("stray-key", key, &format!("included {key:?}, which does not belong there")));

@@ -1,19 +1,19 @@
 //! Placement: the replicas of each key are on distinct hosts in as many zones as possible, both in the layout and on
 //! the disks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{Names, NodeId, Zone};
 use crate::base::site::Site;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::probe::{Key, Probe};
 
 /// Checks that each key has `replicas` replicas and that they span enough zones. `sites` maps each node to its site.
-pub fn check(replicas: usize, sites: &BTreeMap<NodeId, Site>, probe: &Probe) -> Check {
+pub fn check(replicas: usize, sites: &SortedMap<NodeId, Site>, probe: &Probe) -> Check {
     let mut findings = Findings::default();
-    let there_are = sites.values().map(|site| &site.zone).collect::<BTreeSet<&Zone>>().len();
+    let there_are = sites.values().map(|site| &site.zone).collect::<SortedSet<&Zone>>().len();
     let wanted = (replicas, replicas.min(there_are));
     for (name, key) in &probe.keys {
         let layouts = key.replicas.iter().map(|nodes| ("in the layout", nodes.clone()));
@@ -46,10 +46,10 @@ fn holders(key: &Key) -> Vec<NodeId> {
 }
 
 /// Counts the distinct nodes and the zones they span. Nodes that share a host count as one.
-fn spread(nodes: &[NodeId], sites: &BTreeMap<NodeId, Site>) -> (usize, usize) {
+fn spread(nodes: &[NodeId], sites: &SortedMap<NodeId, Site>) -> (usize, usize) {
     let shared = |node| sites.get(node).filter(|site| site.host.is_some());
-    let distinct: BTreeSet<_> = nodes.iter().map(|node| shared(node).ok_or(node)).collect();
-    let zones: BTreeSet<Option<&Zone>> =
+    let distinct: SortedSet<_> = nodes.iter().map(|node| shared(node).ok_or(node)).collect();
+    let zones: SortedSet<Option<&Zone>> =
         nodes.iter().map(|node| sites.get(node).map(|site| &site.zone)).collect();
     (distinct.len(), zones.len())
 }
@@ -61,7 +61,7 @@ mod tests {
     use crate::sim::judge::check::sample::{REPLICAS, Sample};
     use crate::sim::world::operation::Kind;
 
-    fn zones(names: [&str; 4]) -> BTreeMap<NodeId, Site> {
+    fn zones(names: [&str; 4]) -> SortedMap<NodeId, Site> {
         names
             .into_iter()
             .enumerate()

@@ -1,11 +1,11 @@
 //! Provenance: every value that a client reads, or that a node stores at the end of the run, was previously written to
 //! the same key. That write must not have been rejected, because "rejected" means that nothing was applied.
 
-use std::collections::BTreeSet;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::map::Map;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
@@ -66,7 +66,7 @@ fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
 }
 
 /// Returns the keys that were edited. The [`types`](super::types) check verifies their values.
-fn edited(history: &[Operation]) -> BTreeSet<&Bytes> {
+fn edited(history: &[Operation]) -> SortedSet<&Bytes> {
     history.iter().filter(|operation| operation.kind.is_edit()).map(|operation| &operation.key).collect()
 }
 

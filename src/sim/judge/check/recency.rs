@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
+use crate::base::sorted::OrderBy;
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -165,7 +166,7 @@ pub fn check_some(
             .map(|(operation, seen)| (*operation, &**seen))
             .collect();
         knowing.retain(|(operation, _)| counts(operation));
-        knowing.sort_by_key(|(operation, _)| operation.start);
+        knowing.order_by_key(|(operation, _)| operation.start);
         reads += knowing.len();
         // Several rules may apply to the same read, but each read must be reported only once.
         for rule in &rules {
@@ -207,7 +208,7 @@ fn check_key(
         Some(Ended { at, replicas, known: seen.clone(), operation })
     });
     let mut ended: Vec<Ended> = writes.chain(reads).collect();
-    ended.sort_by_key(|ended| ended.at);
+    ended.order_by_key(|ended| ended.at);
     // For each replica count, `required` covers everything written or observed by earlier operations that involved at
     // least that many replicas. `knowing` and `ended` are sorted by time, so the requirements grow monotonically.
     let n = usize::from(quorums.n());

@@ -16,7 +16,6 @@
 //! Causal consistency implies the other four guarantees, each of which considers only one key at a time. A write with
 //! an unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read did.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec;
@@ -24,6 +23,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -100,10 +100,10 @@ struct Order<'a> {
 impl<'a> Order<'a> {
     fn of(cluster: ClusterId, history: &'a [Operation]) -> Order<'a> {
         let mut order = Order { sessions: 0, keys: 0, steps: Vec::new(), mute: Vec::new() };
-        let (mut sessions, mut keys) = (BTreeMap::new(), BTreeMap::<&Bytes, usize>::new());
+        let (mut sessions, mut keys) = (SortedMap::new(), SortedMap::<&Bytes, usize>::new());
         let mut in_order: Vec<&Operation> = history.iter().collect();
-        in_order.sort_by_key(|operation| operation.start);
-        let dense: BTreeMap<&Bytes, Dense> = by_key(history)
+        in_order.order_by_key(|operation| operation.start);
+        let dense: SortedMap<&Bytes, Dense> = by_key(history)
             .into_iter()
             .map(|(key, operations)| (key, Dense::of_key(cluster, &operations)))
             .collect();
@@ -172,7 +172,7 @@ impl<'a> Order<'a> {
     /// Checks *read your writes* or *monotonic reads*: a read must observe what its own session previously wrote or
     /// read.
     fn own(&self, guarantee: Guarantee, findings: &mut Findings) {
-        let mut done: BTreeMap<(usize, usize), Done> = BTreeMap::new();
+        let mut done: SortedMap<(usize, usize), Done> = SortedMap::new();
         for step in &self.steps {
             let own = done.entry((step.session, step.key)).or_default();
             if let What::Read(seen) = &step.what {
@@ -186,9 +186,10 @@ impl<'a> Order<'a> {
     /// Checks *monotonic writes* or *writes follow reads*: a read must observe what preceded the writes that it
     /// observes.
     fn others(&self, guarantee: Guarantee, findings: &mut Findings) {
-        let mut done: BTreeMap<(usize, usize), Done> = BTreeMap::new();
+        let mut done: SortedMap<(usize, usize), Done> = SortedMap::new();
         // For each key and session, the writes with a known dot.
-        let mut writes: Vec<BTreeMap<usize, Vec<Named>>> = (0..self.keys).map(|_| BTreeMap::new()).collect();
+        let mut writes: Vec<SortedMap<usize, Vec<Named>>> =
+            (0..self.keys).map(|_| SortedMap::new()).collect();
         for step in &self.steps {
             let own = done.entry((step.session, step.key)).or_default();
             if let What::Write(Some(dot)) = step.what {
@@ -250,12 +251,12 @@ struct Past<'a> {
     sessions: Vec<Vec<usize>>,
     /// For each key, the writes with a known dot and their causal pasts. A write's causal past includes the write
     /// itself.
-    writes: Vec<BTreeMap<Dot, Vec<usize>>>,
+    writes: Vec<SortedMap<Dot, Vec<usize>>>,
     /// For each key and session, what the session had done to the key after each step on that key.
-    done: Vec<BTreeMap<usize, Vec<Done>>>,
+    done: Vec<SortedMap<usize, Vec<Done>>>,
     /// For each session and key, what the session's reads observed. The check examines only the writes that a read adds
     /// to this clock.
-    met: BTreeMap<(usize, usize), Clock>,
+    met: SortedMap<(usize, usize), Clock>,
 }
 
 impl<'a> Past<'a> {
@@ -263,9 +264,9 @@ impl<'a> Past<'a> {
         Past {
             order,
             sessions: vec![vec![0; order.sessions]; order.sessions],
-            writes: vec![BTreeMap::new(); order.keys],
-            done: vec![BTreeMap::new(); order.keys],
-            met: BTreeMap::new(),
+            writes: vec![SortedMap::new(); order.keys],
+            done: vec![SortedMap::new(); order.keys],
+            met: SortedMap::new(),
         }
     }
 

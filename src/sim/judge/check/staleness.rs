@@ -5,10 +5,10 @@
 //! When R + W > N, no read is stale ([`recency`](super::recency)). With smaller quorums, fewer nodes need to respond,
 //! but reads may be stale.
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 use crate::causal::dot::Actor;
 use crate::sim::judge::check::keys::{Answers, by_key};
@@ -40,7 +40,7 @@ pub fn by_read(cluster: ClusterId, history: &[Operation]) -> Vec<(&Operation, Mi
 fn of_key<'a>(answers: &Answers<'a>, missed: &mut Vec<(&'a Operation, Missed)>) {
     // Nearly every read's context covers each actor's writes up to the highest acknowledged counter. Only the remaining
     // reads need a dot-by-dot comparison.
-    let (mut highest, mut count) = (BTreeMap::<Actor, u64>::new(), 0);
+    let (mut highest, mut count) = (SortedMap::<Actor, u64>::new(), 0);
     for (read, seen) in &answers.reads {
         while let Some((_, dot, _)) = answers.writes.get(count).filter(|write| write.0 < read.start) {
             let counter = highest.entry(dot.actor).or_default();

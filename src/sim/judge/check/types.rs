@@ -21,12 +21,12 @@ pub(super) mod edits;
 mod elements;
 mod removals;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -101,15 +101,15 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<
 }
 
 /// Returns the operations on each counter or set that was never overwritten or given a lifetime.
-pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
+pub(super) fn keys(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
     let mut keys = edited(history);
     keys.retain(|_, key| key.is_simple());
     keys
 }
 
-fn edited(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
+fn edited(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
     let edits = history.iter().filter(|operation| operation.kind.is_edit());
-    let edited: BTreeSet<&Bytes> = edits.map(|edit| &edit.key).collect();
+    let edited: SortedSet<&Bytes> = edits.map(|edit| &edit.key).collect();
     let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
     keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect()
 }
@@ -188,12 +188,12 @@ impl Edits<'_> {
 
     fn judge_members(
         &self,
-        members: &BTreeSet<&Bytes>,
+        members: &SortedSet<&Bytes>,
         shown: &Shown,
         removals: &Removals,
         found: &mut dyn FnMut(Finding),
     ) {
-        let mut added: BTreeMap<&Bytes, Vec<&Edit>> = BTreeMap::new();
+        let mut added: SortedMap<&Bytes, Vec<&Edit>> = SortedMap::new();
         for add in self.of_kind(Kind::Sadd).filter(|add| add.known(shown.clock, shown.end) != Known::No) {
             added.entry(add.value.expect("a member")).or_default().push(add);
         }
@@ -243,8 +243,8 @@ impl Edit<'_> {
 }
 
 /// Returns the sum of each subset of `steps`.
-fn sums(steps: &[i64]) -> BTreeSet<i64> {
-    let mut sums = BTreeSet::from([0]);
+fn sums(steps: &[i64]) -> SortedSet<i64> {
+    let mut sums = SortedSet::from([0]);
     for step in steps {
         let with: Vec<i64> = sums.iter().map(|sum| sum + step).collect();
         sums.extend(with);

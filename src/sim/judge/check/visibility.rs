@@ -13,11 +13,11 @@
 //!
 //! [`context`](super::context) checks that the contexts themselves are correct.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
+use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -29,7 +29,7 @@ use crate::sim::world::operation::{End, Operation};
 struct Standing {
     puts: Vec<usize>,
     /// For each actor, the highest counter of any write that replaced a put no longer listed in `puts`.
-    replaced_by: BTreeMap<Actor, u64>,
+    replaced_by: SortedMap<Actor, u64>,
 }
 
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
@@ -47,7 +47,7 @@ impl KeyCheck for VisibilityCheck {
         if !key.is_plain() {
             return;
         }
-        let mut standing = Standing { puts: key.puts().collect(), replaced_by: BTreeMap::new() };
+        let mut standing = Standing { puts: key.puts().collect(), replaced_by: SortedMap::new() };
         let expires = key.writes.iter().any(|write| write.operation.lifetime.is_some());
         for (read, clock) in key.responses() {
             let (End::Found { values, is_deleted, .. }, Some(end), Some(clock)) =

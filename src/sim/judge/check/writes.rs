@@ -5,13 +5,13 @@
 //! explains a missing version only while its own value stands: whatever replaced the put has also seen that version.
 
 use core::cell::{Cell, OnceCell};
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClusterId, RequestId};
 use crate::base::limits::DONE_MAX;
 use crate::base::map::Map;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -98,7 +98,7 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> impl Iterator<Item = W
         let remembers = named <= DONE_MAX;
         let write = |operation| Write::new(operation, first(operation), remembers);
         let mut writes: Vec<Write> = operations.iter().copied().filter(counts).map(write).collect();
-        writes.sort_by_key(|write| write.operation.start);
+        writes.order_by_key(|write| write.operation.start);
         let (dots, responses, by_value) = Default::default();
         Writes { cluster, name, operations, writes, dots, responses, remembers, by_value }
     })
@@ -291,7 +291,7 @@ impl<'a> Writes<'a> {
     /// predecessor's version.
     pub fn descends(&self, number: usize, of: usize) -> bool {
         let begun = self.writes[of].operation.start;
-        let (mut next, mut seen) = (self.found(number).to_vec(), BTreeSet::new());
+        let (mut next, mut seen) = (self.found(number).to_vec(), SortedSet::new());
         while let Some(number) = next.pop() {
             if number == of {
                 return true;

@@ -1,11 +1,11 @@
 //! [`Claims`]: checks what a node says in its gossip, and what it concludes from the gossip of others.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use super::subject::Subject;
 use crate::base::id::{Generation, NodeId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::member::gossip::{Gossip, News};
 use crate::member::keepers::MANY;
@@ -25,9 +25,9 @@ const ROUNDS_MAX: u64 = 6;
 pub struct Claims {
     keepers: Vec<Keeper>,
     /// The hosts that have ever accused each node.
-    accusers: BTreeMap<NodeId, BTreeSet<usize>>,
+    accusers: SortedMap<NodeId, SortedSet<usize>>,
     /// The latest heartbeat of each node that keeps hints, and the targets that it announced.
-    announced: BTreeMap<NodeId, (Generation, u64, Vec<NodeId>)>,
+    announced: SortedMap<NodeId, (Generation, u64, Vec<NodeId>)>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -44,8 +44,8 @@ impl Claims {
     pub fn new(hosts: usize) -> Claims {
         Claims {
             keepers: std::vec![Keeper::default(); hosts],
-            accusers: BTreeMap::new(),
-            announced: BTreeMap::new(),
+            accusers: SortedMap::new(),
+            announced: SortedMap::new(),
         }
     }
 

@@ -3,13 +3,13 @@
 //! Each increment carries its actor's running total. If a write removed a total without recording it, the actor's next
 //! increment would bring the deleted count back.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::recent::keep_last;
+use crate::base::sorted::SortedMap;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{PartContent, TypedPart};
@@ -23,7 +23,7 @@ const KEYS_MAX: usize = 64;
 
 /// The latest increment of each key that has reached two disks.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Counters(BTreeMap<Bytes, Arc<TypedPart>>);
+pub struct Counters(SortedMap<Bytes, Arc<TypedPart>>);
 
 impl Counters {
     /// Checks the round of a write that has just begun. Sweeps may remove the totals from series below `swept`.

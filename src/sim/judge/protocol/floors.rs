@@ -3,10 +3,10 @@
 //! A floor claims that every replica has every older write. If one of them lacks such a write, the floor makes the
 //! write look deleted. Clients notice only if they read the key before they write to it again.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use super::subject::Subject;
+use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::sim::judge::check::finding::Finding;
@@ -47,7 +47,7 @@ impl Floors {
             return None;
         }
         self.checked += 1;
-        let mut stores: BTreeMap<usize, Option<Remains>> = BTreeMap::new();
+        let mut stores: SortedMap<usize, Option<Remains>> = SortedMap::new();
         let mut lacks = |replica: &Subject, write: &Operation, dot: Dot| {
             if stable
                 .clock(replica.host, &write.key)

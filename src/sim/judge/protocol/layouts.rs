@@ -1,9 +1,9 @@
 //! [`LayoutRules`]: checks that a node stands by its vote on the next layout, and refuses listings under an old one.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::id::{OpId, Slot};
+use crate::base::sorted::SortedMap;
 use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::message::Message;
 use crate::quorum::ballot::{Answer, Ballot};
@@ -16,9 +16,9 @@ use crate::sim::judge::protocol::subject::Subject;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct LayoutRules {
     /// The latest vote of the node on each host.
-    votes: BTreeMap<usize, (LayoutId, Ballot)>,
+    votes: SortedMap<usize, (LayoutId, Ballot)>,
     /// The latest listing that the node on each host has requested, with its first slot.
-    listings: BTreeMap<usize, (OpId, Slot)>,
+    listings: SortedMap<usize, (OpId, Slot)>,
 }
 
 impl LayoutRules {

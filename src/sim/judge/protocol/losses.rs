@@ -3,12 +3,12 @@
 //! A node with a new disk must not answer for a key until it has the other replicas' data, because it may be the only
 //! node that two quorums share. A node on an old copy of its disk depends on its peers to tell it so.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use super::subject::Subject;
 use crate::base::bytes::Bytes;
 use crate::base::id::{Generation, NodeId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
 use crate::causal::siblings::{Siblings, Version};
 use crate::member::gossip::{Card, Gossip};
@@ -28,11 +28,11 @@ use crate::sim::world::observation::Observation;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Losses {
     /// For each host whose node has started on an empty disk, the placement and the other disks at that moment.
-    wiped: BTreeMap<usize, (Placement, StableStorage)>,
+    wiped: SortedMap<usize, (Placement, StableStorage)>,
     /// The last generation of each node that has reported checking its disk against a mark.
-    checked: BTreeMap<NodeId, Generation>,
+    checked: SortedMap<NodeId, Generation>,
     /// For each host and peer, the last generation of the peer to which the host has replied.
-    greeted: BTreeMap<(usize, NodeId), Generation>,
+    greeted: SortedMap<(usize, NodeId), Generation>,
 }
 
 impl Losses {

@@ -3,11 +3,11 @@
 //! A write covers all earlier writes of its actor. After a crash, the node must therefore fetch the key from all other
 //! replicas. After a clean stop, it must at least have heard from them, because its disk may be an old copy.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::node::errand::Errand;
@@ -29,16 +29,16 @@ pub struct OwnWrites {
     /// The series in which the node started; `None` while it is down.
     series: Option<u32>,
     has_crashed: bool,
-    heard: BTreeSet<NodeId>,
-    keys: BTreeMap<Bytes, EarlierWrite>,
-    queries: BTreeMap<OpId, Bytes>,
+    heard: SortedSet<NodeId>,
+    keys: SortedMap<Bytes, EarlierWrite>,
+    queries: SortedMap<OpId, Bytes>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct EarlierWrite {
     dot: Dot,
     /// The replicas that have sent their copies since the crash; `None` if there was no crash.
-    fetched: Option<BTreeSet<NodeId>>,
+    fetched: Option<SortedSet<NodeId>>,
 }
 
 impl OwnWrites {
@@ -61,7 +61,7 @@ impl OwnWrites {
             |Dot { actor, .. }: &Dot| actor.node == node.node.id() && !actor.is_spare() && !actor.is_guest();
         for write in node.world.history().iter().rev().take(FOLLOWED).filter(|it| !it.is_strong) {
             if let Some(dot) = write.dot().filter(is_own) {
-                let fetched = has_crashed.then(BTreeSet::new);
+                let fetched = has_crashed.then(SortedSet::new);
                 self.keys.entry(write.key.clone()).or_insert(EarlierWrite { dot, fetched });
             }
         }

@@ -1,10 +1,10 @@
 //! The rules for the coordinator of a read.
 
-use std::collections::BTreeSet;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -99,7 +99,7 @@ fn counts_holders(it: &Transcript, round: &RoundTrip, counted: u8, node: &Subjec
         Message::Stored { ack, .. } => ack.is_some(),
         _ => !round.supplied.contains(from),
     };
-    let others: BTreeSet<NodeId> = round.responses.iter().filter(holds).map(|it| it.0).collect();
+    let others: SortedSet<NodeId> = round.responses.iter().filter(holds).map(|it| it.0).collect();
     let (key, holders) = (&it.key, others.len() + usize::from(node.owns(&it.key)));
     let deed =
         || format!("counted {counted} replicas for a read of {key:?}, but only {holders} had the result");

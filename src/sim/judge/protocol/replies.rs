@@ -3,7 +3,6 @@
 //! The tail of the node's log settles nearly every case. Only if the log does not back a reply does the judge open the
 //! disk, because flushes and ingestions also make data durable.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::sync::Arc;
 use std::vec::Vec;
@@ -11,6 +10,7 @@ use std::vec::Vec;
 use super::subject::Subject;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::base::sorted_queue::SortedQueue;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::clock::Clock;
@@ -31,7 +31,7 @@ const REQUESTS_MAX: usize = 128;
 pub struct Replies {
     hosts: Vec<Asker>,
     /// For each host and register, the highest ballot of any proposal that the host has sent or received.
-    proposals: BTreeMap<(usize, Bytes), RegisterBallot>,
+    proposals: SortedMap<(usize, Bytes), RegisterBallot>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -53,7 +53,7 @@ struct Request {
 
 impl Replies {
     pub fn new(hosts: usize) -> Replies {
-        Replies { hosts: std::vec![Asker::default(); hosts], proposals: BTreeMap::new() }
+        Replies { hosts: std::vec![Asker::default(); hosts], proposals: SortedMap::new() }
     }
 
     pub fn started(&mut self, host: usize) {

@@ -3,11 +3,11 @@
 //!
 //! The history cannot show this rule. A read may miss a hinted write during a fault, and hints rarely outlast one.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{NodeId, OpId};
+use crate::base::sorted::SortedMap;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::quorum::tally::Level;
@@ -19,7 +19,7 @@ use crate::sim::world::observation::Observation;
 
 /// The latest read on each host that has asked any keepers. Earlier reads go unchecked.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct SloppyReads(BTreeMap<usize, SloppyRead>);
+pub struct SloppyReads(SortedMap<usize, SloppyRead>);
 
 #[derive(Clone, Debug, Hash)]
 struct SloppyRead {

@@ -1,10 +1,10 @@
 //! [`Stages`]: checks that a node completes a stage of a sweep only after all participants have reported the previous
 //! one. A node that runs ahead loses data only if a hint is in flight at that very moment.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::{News, SweepProgress};
 use crate::ring::placement::Placement;
@@ -21,9 +21,9 @@ const AWAITED: Duration = Duration::from_secs(3_000);
 pub struct Stages {
     /// The highest floor that any node has reported. Other nodes may take it over without going through the stages.
     swept: u32,
-    reports: BTreeMap<NodeId, Reports>,
+    reports: SortedMap<NodeId, Reports>,
     /// What the node on each host has done since it started.
-    sweepers: BTreeMap<usize, Sweeper>,
+    sweepers: SortedMap<usize, Sweeper>,
 }
 
 /// The most that a node has ever claimed in its gossip.
@@ -40,7 +40,7 @@ struct Sweeper {
     /// The node's last report under this placement.
     stages: Option<[u32; 4]>,
     /// The members that the node has seen leave in good order, each with the layout version and the time.
-    leavers: BTreeMap<NodeId, (u32, Instant)>,
+    leavers: SortedMap<NodeId, (u32, Instant)>,
 }
 
 impl Stages {

@@ -1,13 +1,13 @@
 //! Each test lets a correct cluster run, and then attributes a false message to one of its nodes.
 
 use std::boxed::Box;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::vec::Vec;
 
 use super::*;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
@@ -134,7 +134,7 @@ fn a_write_by_a_spare_actor_may_leave_its_node_only_after_a_sync() {
     let is_spare =
         |seen: &Observation| matches!(seen, Observation::Reached { host: 0, fact: Fact::SpareActorUsed, .. });
     run_to(&mut simulation, |it| it.world.observations().iter().any(is_spare));
-    let keys: BTreeSet<Bytes> = simulation.world.history().iter().map(|it| it.key.clone()).collect();
+    let keys: SortedSet<Bytes> = simulation.world.history().iter().map(|it| it.key.clone()).collect();
     let stores = keys.into_iter().map(|key| {
         let message = Message::Store { op: OP, siblings: stored(&simulation, &key), key, early: true };
         Observation::Sent { from: 0, to: 1, message, bytes: 0, meant: None }
@@ -279,7 +279,7 @@ fn a_node_must_not_deny_its_hints() {
 #[test]
 fn a_node_may_acknowledge_only_a_hint_that_it_will_never_drop() {
     let simulation = with_hints();
-    let mut outcomes = BTreeSet::new();
+    let mut outcomes = SortedSet::new();
     for host in 0..5 {
         let mut store = remains::after_power_loss(&simulation.world.hosts()[host]).expect("an intact disk");
         let hints = store.hints();
@@ -371,7 +371,7 @@ fn distorted(
         }
     }
     assert!(simulation.judge.protocol().check().ok, "the true observations follow the rules");
-    kinds(&protocol).into_iter().collect::<BTreeSet<_>>().into_iter().collect()
+    kinds(&protocol).into_iter().collect::<SortedSet<_>>().into_iter().collect()
 }
 
 fn hide(is_hidden: impl Fn(usize, &Message) -> bool) -> impl Fn(Observation) -> Option<Observation> {

@@ -2,11 +2,11 @@
 //!
 //! The replicas of a slot nearly always agree, so a node that skips one of them rarely misses a write.
 
-use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
@@ -19,12 +19,12 @@ use crate::sim::world::World;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Transfers {
     /// For each receiving host and source, the source's newest layout version at any page, and the last page's time.
-    pages: BTreeMap<(usize, NodeId), (u32, Instant)>,
+    pages: SortedMap<(usize, NodeId), (u32, Instant)>,
     /// The change whose transfer the node on each host has yet to report. The last node to finish has already retired
     /// the old layouts when it does so.
-    changes: BTreeMap<usize, Placement>,
+    changes: SortedMap<usize, Placement>,
     /// The nodes that have noticed a loss of data since they started, each with the placement and the time.
-    reborn: BTreeMap<usize, (Placement, Instant)>,
+    reborn: SortedMap<usize, (Placement, Instant)>,
 }
 
 impl Transfers {

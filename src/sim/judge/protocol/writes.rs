@@ -1,9 +1,9 @@
 //! The rules for the coordinator of a write to an ordinary key, and for a node that forwards a write.
 
-use std::collections::BTreeSet;
 use std::format;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::{Siblings, Version};
 use crate::causal::types::edit::{Edit, Update};
@@ -77,7 +77,7 @@ fn has_caught_up(it: &Transcript, written: &Siblings, node: &Subject) -> Option<
     } else {
         let copies = it.queries().flat_map(RoundTrip::copies);
         let merged = copies.filter(|(_, copy)| dots(copy).all(|dot| written.clock().covers(dot)));
-        let merged = 1 + merged.map(|(from, _)| from).collect::<BTreeSet<_>>().len();
+        let merged = 1 + merged.map(|(from, _)| from).collect::<SortedSet<_>>().len();
         let replicas = Some(node.node.placement()?.layout().copies()).filter(|&all| 2 * merged <= all)?;
         format!("applied a strict edit to {key:?} after merging only {merged} of its {replicas} copies")
     };

@@ -1,6 +1,5 @@
 //! Cuts a drawn world short with the death of one or more nodes.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
@@ -8,6 +7,7 @@ use toml::{Table, Value};
 
 use super::draft::Draft;
 use super::draws::{log, percent, span};
+use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 
 /// The least time for the recovery, which includes noticing the death.
@@ -24,7 +24,7 @@ pub fn draw(draft: &mut Draft) {
         None => 1 + draws.below(duration.max(1)),
     };
     let count = if percent(draws, 60) { 1 } else { 1 + draws.below(nodes.max(1)) };
-    let dead = BTreeSet::from_iter((0..count).map(|_| format!("n{}", 1 + draws.below(nodes.max(1)))));
+    let dead = SortedSet::from_iter((0..count).map(|_| format!("n{}", 1 + draws.below(nodes.max(1)))));
     let (at, dead) = (at.min(duration), Vec::from_iter(dead));
     draft.suggest(&format!("run.casualties = {{ at = '{at}ms', nodes = {dead:?} }}"));
     let settle = draft.span("run", "settle", |_| SETTLE_MIN).max(SETTLE_MIN);

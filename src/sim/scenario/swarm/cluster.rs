@@ -7,6 +7,7 @@ use toml::Value;
 
 use super::draft::Draft;
 use super::draws::{between, log, log_span, number, percent, pick, share, span};
+use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
 use crate::member::neighbours::WATCHED;
 use crate::node::limits;
@@ -105,7 +106,7 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
     let names = draft.get("cluster", "zones").and_then(Value::as_array);
     let mut names: Vec<String> =
         names.into_iter().flatten().filter_map(Value::as_str).map(String::from).collect();
-    names.sort();
+    names.order();
     names.dedup();
     Size { nodes, n, zones: names.len().max(1) as u64, gossip, exchange }
 }

@@ -20,6 +20,7 @@ use super::draws::{between, log, log_span, number, percent, pick, share, span};
 use super::storm::is_level;
 use crate::base::id::{Address, ClusterId};
 use crate::base::rng::Stream;
+use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
 use crate::node::config::Config;
 
@@ -103,7 +104,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     let parse = |line: &String| Value::Table(line.parse::<Table>().expect("a drawn fault is valid TOML"));
     draft.made.entry("fault").or_insert(Value::Array(faults.iter().map(parse).collect()));
 
-    nodes[1..].sort();
+    nodes[1..].order();
     temper_clients(draft, duration, &nodes[1..]);
     draft.set("expect", "idle", |_| Some(Value::Boolean(true)));
     if must_serve {

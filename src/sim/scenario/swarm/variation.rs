@@ -120,7 +120,7 @@ fn prepare(file: &mut Table, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use crate::base::sorted::SortedSet;
 
     const PARTITION: &str = include_str!("../../../../scenarios/partition.toml");
     const PLAN: &str = include_str!("../../../../sim-results/regressions/late-write-slips-past-a-fetch.toml");
@@ -137,7 +137,7 @@ mod tests {
             assert!(variations(text).all(|it| it.regression.is_none() && it.expect.facts.is_empty()));
             assert_eq!(vary(text, "any", 7).ok(), vary(text, "any", 7).ok());
         }
-        let texts: BTreeSet<_> = (0..40).map(|seed| vary(PLAN, "any", seed).ok()).collect();
+        let texts: SortedSet<_> = (0..40).map(|seed| vary(PLAN, "any", seed).ok()).collect();
         assert_eq!(texts.len(), 40);
     }
 

@@ -3,11 +3,11 @@
 //! Each fault has its own random stream for each link. Every frame consumes the same number of values from its link's
 //! stream, so adding or intensifying a fault does not change the draws for the network or for other faults.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::rng::{Ppm, Stream};
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::fault::FaultKind;
 
@@ -74,9 +74,9 @@ pub struct Disturbance {
     seed: u64,
     /// The fault's index among faults of the same kind.
     ordinal: u64,
-    streams: BTreeMap<u64, Stream>,
+    streams: SortedMap<u64, Stream>,
     /// The time at which each link's queue will be empty.
-    free_at: BTreeMap<usize, Instant>,
+    free_at: SortedMap<usize, Instant>,
 }
 
 impl Disturbance {
@@ -88,7 +88,7 @@ impl Disturbance {
         until: Instant,
         (seed, ordinal): (u64, u64),
     ) -> Disturbance {
-        let (streams, free_at) = (BTreeMap::new(), BTreeMap::new());
+        let (streams, free_at) = (SortedMap::new(), SortedMap::new());
         Disturbance { fault, what, links, only, until, seed, ordinal, streams, free_at }
     }
 

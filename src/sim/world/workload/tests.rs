@@ -1,4 +1,3 @@
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec;
 use std::vec::Vec;
 
@@ -7,6 +6,7 @@ use super::script::Script;
 use super::*;
 use crate::base::id::NodeId;
 use crate::base::rng::Ppm;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::node::consistency::Options;
@@ -73,20 +73,20 @@ fn operations_with(
     operations
 }
 
-fn counts<T: Ord>(all: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
-    let mut counts = BTreeMap::new();
+fn counts<T: Ord>(all: impl Iterator<Item = T>) -> SortedMap<T, usize> {
+    let mut counts = SortedMap::new();
     all.for_each(|one| *counts.entry(one).or_default() += 1);
     counts
 }
 
-fn chosen(choice: Choice, count: u64) -> BTreeMap<u64, usize> {
+fn chosen(choice: Choice, count: u64) -> SortedMap<u64, usize> {
     let mut draws = Stream::new(1, "choice", 0);
     counts((0..20_000).map(|turn| choice.draw(&mut draws, count, turn)))
 }
 
 #[test]
 fn no_value_is_written_twice() {
-    let mut values = BTreeSet::new();
+    let mut values = SortedSet::new();
     for number in 0..3 {
         for operation in operations(&plan(), number, 500) {
             assert!(operation.value.is_none_or(|value| values.insert(value)));
@@ -195,7 +195,7 @@ fn a_client_chooses_its_node_as_the_plan_specifies() {
     let fails = |_: &Operation, index: usize| {
         if index == 100 { End::Silence } else { End::Rejected(None) }
     };
-    let distinct = |nodes: Vec<u32>| nodes.into_iter().collect::<BTreeSet<u32>>().len();
+    let distinct = |nodes: Vec<u32>| nodes.into_iter().collect::<SortedSet<u32>>().len();
     assert_eq!(distinct(nodes(Coordinators::Any, &fine)), 5);
     assert_eq!(nodes(Coordinators::Home, &fails), [4; 200]);
     assert_eq!(distinct(nodes(Coordinators::Failover, &fine)), 1);
@@ -208,9 +208,9 @@ fn clients_use_only_the_nodes_in_their_plan() {
     for coordinators in [Coordinators::Any, Coordinators::Home, Coordinators::Failover] {
         let (nodes, mix) = (vec![1, 3], Mix { put: 1, ..Mix::default() });
         let plan = ClientPlan { coordinators, nodes, mix, retry: 2, ..plan() };
-        let asked: BTreeSet<u32> =
+        let asked: SortedSet<u32> =
             operations_with(&plan, 3, 100, &fails).into_iter().map(|one| one.node).collect();
-        assert_eq!(asked, BTreeSet::from([2, 4]), "{coordinators:?}");
+        assert_eq!(asked, SortedSet::from([2, 4]), "{coordinators:?}");
     }
 }
 
@@ -332,7 +332,7 @@ fn clients_add_new_or_previously_read_members_and_sometimes_decrement_counters()
     let of = |kind| taken.iter().filter(move |one| one.kind == kind).filter_map(|one| one.value.clone());
     let (known, new): (Vec<Bytes>, Vec<Bytes>) = of(Kind::Sadd).partition(|member| **member == *b"known");
     assert!(known.len() > 80 && new.len() > 2 * known.len(), "{} {}", known.len(), new.len());
-    assert_eq!(new.iter().collect::<BTreeSet<&Bytes>>().len(), new.len(), "new members must be unique");
+    assert_eq!(new.iter().collect::<SortedSet<&Bytes>>().len(), new.len(), "new members must be unique");
     assert!(of(Kind::Srem).all(|member| *member == *b"known"));
     let steps: Vec<i64> =
         of(Kind::Incr).map(|step| crate::sim::world::operation::number(&step).expect("a number")).collect();
@@ -360,6 +360,6 @@ fn a_write_with_an_unknown_outcome_is_retried_on_another_node() {
     assert_ne!(tries[0].request, tries[3].request);
     // A rejected write is not retried, because it was not applied. A read is never retried.
     let refused = of(|mix| &mut mix.put, &[End::Rejected(None)]);
-    assert_eq!(refused.iter().map(|one| one.request).collect::<BTreeSet<_>>().len(), 6);
+    assert_eq!(refused.iter().map(|one| one.request).collect::<SortedSet<_>>().len(), 6);
     assert!(of(|mix| &mut mix.get, &[End::Silence]).iter().all(|one| one.request.is_none()));
 }

@@ -1,11 +1,11 @@
 //! Merges the attempts of a request. If a client retries a write with the same request identifier, the store applies
 //! the write at most once. The store may apply the first attempt and then acknowledge a retry much later.
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use crate::base::id::RequestId;
 use crate::base::limits::DONE_MAX;
+use crate::base::sorted::SortedMap;
 use crate::sim::world::operation::{Class, Operation};
 
 /// The interval in which an operation takes effect. If the end is `None`, the operation may take effect at any time
@@ -16,7 +16,7 @@ pub type Window = (u64, Option<u64>);
 /// attempts yield `None`. However, if the store may have forgotten the request, each attempt has its own window.
 pub fn windows(operations: &[&Operation]) -> Vec<Option<Window>> {
     let mut windows: Vec<_> = operations.iter().map(|one| Some((one.start.0, known_end(one)))).collect();
-    let mut requests: BTreeMap<RequestId, Vec<usize>> = BTreeMap::new();
+    let mut requests: SortedMap<RequestId, Vec<usize>> = SortedMap::new();
     for (place, operation) in operations.iter().enumerate() {
         if let Some(request) = operation.request.filter(|_| operation.class() != Class::Rejected) {
             requests.entry(request).or_default().push(place);

@@ -10,7 +10,6 @@
 //! Versions are identified by their values. If a value is written twice, the judgement is reliable only for histories
 //! in which contexts do not matter.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec;
 use std::vec::Vec;
 
@@ -19,6 +18,7 @@ use super::search::{Object, Span};
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::map::Map;
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -52,7 +52,7 @@ pub enum Replaces {
     All,
     /// The versions that a context covers: those covered by its clock, and those in the response that supplied the
     /// context.
-    Seen(Clock, BTreeSet<Version>),
+    Seen(Clock, SortedSet<Version>),
 }
 
 /// What the history's reads and writes reveal about a version.
@@ -83,7 +83,7 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span
         OneCopy { known: Vec::new(), states: Vec::new(), numbers: Map::default(), alone: Vec::new() };
     let empty = copy.number(Vec::new());
     assert!(empty == EMPTY, "the empty state must have ID 0");
-    let mut versions: BTreeMap<&Bytes, Version> = BTreeMap::new();
+    let mut versions: SortedMap<&Bytes, Version> = SortedMap::new();
     let values = operations.iter().flat_map(|operation| {
         let found: &[Bytes] = if let End::Found { values, .. } = &operation.result { values } else { &[] };
         found.iter().chain(&operation.value).chain(operation.expected.iter().flatten())
@@ -110,11 +110,11 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span
 /// returns its value.
 fn shown<'a>(
     operations: &[&'a Operation],
-    versions: &BTreeMap<&Bytes, Version>,
-) -> BTreeMap<&'a Bytes, BTreeSet<Version>> {
+    versions: &SortedMap<&Bytes, Version>,
+) -> SortedMap<&'a Bytes, SortedSet<Version>> {
     let mut by_end: Vec<&&Operation> = operations.iter().collect();
-    by_end.sort_by_key(|operation| operation.end);
-    let mut shown: BTreeMap<&Bytes, BTreeSet<Version>> = BTreeMap::new();
+    by_end.order_by_key(|operation| operation.end);
+    let mut shown: SortedMap<&Bytes, SortedSet<Version>> = SortedMap::new();
     for operation in by_end {
         let (context, values): (_, &[Bytes]) = match &operation.result {
             End::Found { context, values, .. } => (context, values),
@@ -126,7 +126,7 @@ fn shown<'a>(
         }
         let before = operation.context.as_ref().and_then(|token| shown.get(token)).cloned();
         let all = values.iter().map(|value| versions[value]).chain(before.into_iter().flatten());
-        let all: BTreeSet<Version> = all.collect();
+        let all: SortedSet<Version> = all.collect();
         shown.entry(context).or_default().extend(all);
     }
     shown
@@ -136,7 +136,7 @@ fn shown<'a>(
 fn replaces(
     cluster: ClusterId,
     operation: &Operation,
-    shown: &BTreeMap<&Bytes, BTreeSet<Version>>,
+    shown: &SortedMap<&Bytes, SortedSet<Version>>,
 ) -> Replaces {
     operation.context.as_ref().map_or(Replaces::All, |token| {
         let clock = context::open(cluster, &operation.key, token).unwrap_or_default();
@@ -149,8 +149,8 @@ impl OneCopy {
         &mut self,
         cluster: ClusterId,
         operation: &Operation,
-        versions: &BTreeMap<&Bytes, Version>,
-        shown: &BTreeMap<&Bytes, BTreeSet<Version>>,
+        versions: &SortedMap<&Bytes, Version>,
+        shown: &SortedMap<&Bytes, SortedSet<Version>>,
     ) -> Option<Op> {
         if operation.class() == Class::Rejected {
             return None;
@@ -181,7 +181,7 @@ impl OneCopy {
 
     /// Records which versions were read or were covered by a context, and when the last read of each version started.
     fn learn(&mut self, spans: &[Span<Op>]) {
-        let (mut covered, mut shown) = (Clock::EMPTY, BTreeSet::new());
+        let (mut covered, mut shown) = (Clock::EMPTY, SortedSet::new());
         for span in spans {
             let found = match &span.op {
                 Op::Get(state) => *state,

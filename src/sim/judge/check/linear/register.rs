@@ -9,7 +9,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::string::ToString;
 use std::vec::Vec;
 
@@ -18,6 +17,7 @@ use super::search::{Object, Span};
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::map::Map;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::context;
 use crate::causal::register::revision;
 use crate::node::request::Rejection;
@@ -109,7 +109,7 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Spa
     let mut register = Register { known: Vec::new(), values: Vec::new(), numbers: Map::default() };
     assert!(register.number(None) == NOTHING, "the absence of a value must have ID 0");
     let never = Known { revision: 0, value: NOTHING, is_acknowledged: true, needed_last: 0 };
-    let mut known = BTreeMap::from([(0, never)]);
+    let mut known = SortedMap::from([(0, never)]);
     for operation in operations {
         let Some((revision, value)) = register.seen(cluster, operation) else { continue };
         let is_acknowledged = operation.is_write();
@@ -148,7 +148,7 @@ impl Register {
             }
             _ => None,
         });
-        let mut settled: BTreeSet<Value> = replaced.collect();
+        let mut settled: SortedSet<Value> = replaced.collect();
         let puts = operations.iter().filter(|put| put.class() != Class::Rejected);
         // An unanswered write takes the next known revision whenever it can. That choice is wrong for an expiry whose
         // tombstone was swept unseen, so such an expiry is offered as well. At most one of the two can take effect.

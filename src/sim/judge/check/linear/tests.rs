@@ -10,6 +10,7 @@ use super::*;
 use crate::base::id::{NodeId, RequestId};
 use crate::base::limits::DONE_MAX;
 use crate::base::rng::Stream;
+use crate::base::sorted::OrderBy;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -237,7 +238,7 @@ fn busy(clients: u32, operations: u32, seed: u64) -> Vec<Operation> {
             now += wait + rest + 1 + draws.below(500);
         }
     }
-    timed.sort_by_key(|(at, operation)| (*at, operation.client));
+    timed.order_by_key(|(at, operation)| (*at, operation.client));
     let mut current: Option<Bytes> = None;
     for (_, operation) in &mut timed {
         match &mut operation.result {

@@ -1,11 +1,11 @@
 //! [`Model`]: one key of a Redis server. The model shares no code with the store's own types.
 
 use core::fmt;
-use std::collections::{BTreeMap, BTreeSet};
 use std::string::ToString;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::sim::world::operation::{Kind, Lifetime, Operation, fields, number};
 
@@ -18,8 +18,8 @@ pub struct Model {
 #[derive(Clone, Debug)]
 enum Content {
     Text(Bytes),
-    Set(BTreeSet<Bytes>),
-    Hash(BTreeMap<Bytes, Bytes>),
+    Set(SortedSet<Bytes>),
+    Hash(SortedMap<Bytes, Bytes>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -76,8 +76,8 @@ impl Model {
         let zero = || Bytes::from("0");
         let content = self.content.get_or_insert_with(|| match kind {
             Kind::Incr => Content::Text(zero()),
-            Kind::Sadd | Kind::Srem => Content::Set(BTreeSet::new()),
-            _ => Content::Hash(BTreeMap::new()),
+            Kind::Sadd | Kind::Srem => Content::Set(SortedSet::new()),
+            _ => Content::Hash(SortedMap::new()),
         });
         let fields = fields(operand).map(|(field, value)| (Bytes::new(field), Bytes::new(value)));
         match (kind, content) {

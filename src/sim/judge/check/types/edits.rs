@@ -1,12 +1,12 @@
 //! [`Edits`]: the requests that have written to an edited key, and whether a reader has observed them.
 
 use core::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::limits::DONE_MAX;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
@@ -48,7 +48,7 @@ pub struct Shown<'a> {
     pub clock: &'a Clock,
     pub end: Instant,
     pub sum: Option<i64>,
-    pub members: Option<BTreeSet<&'a Bytes>>,
+    pub members: Option<SortedSet<&'a Bytes>>,
 }
 
 impl<'a> Edit<'a> {
@@ -94,7 +94,7 @@ impl<'a> Edit<'a> {
 
 impl<'a> Edits<'a> {
     pub fn of(operations: Vec<&'a Operation>) -> Edits<'a> {
-        let (mut key, mut requests) = (Edits::default(), BTreeMap::<RequestId, usize>::new());
+        let (mut key, mut requests) = (Edits::default(), SortedMap::<RequestId, usize>::new());
         for operation in operations {
             if !operation.is_write() {
                 key.reads.push(operation);
@@ -146,7 +146,7 @@ impl<'a> Edits<'a> {
         let later = answered.filter(|other| other.node == edit.first.node && other.start >= edit.start);
         let resumed = later.filter_map(|other| other.end).min().unwrap_or(Instant(u64::MAX));
         let resumed = resumed.max(edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or_default());
-        let mut steps: BTreeMap<Actor, usize> = BTreeMap::new();
+        let mut steps: SortedMap<Actor, usize> = SortedMap::new();
         for other in self.edits.iter().filter(|other| other.start < resumed && end(other) > edit.start) {
             other.acknowledged.iter().for_each(|(dot, ..)| *steps.entry(dot.actor).or_default() += 1);
         }

@@ -3,7 +3,6 @@
 //! Apart from numbers, which may be sums, a read returns only words that a write has supplied and that no delete or put
 //! has removed. A set or hash lacks an element only if a removal or an expiry may have taken it away.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
@@ -11,6 +10,7 @@ use super::edits::{Edit, Edits, Known, Shown};
 use super::removals::Removals;
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::world::operation::{Kind, fields, number};
 
@@ -18,7 +18,7 @@ const OF_SETS: [Kind; 2] = [Kind::Sadd, Kind::Srem];
 const OF_HASHES: [Kind; 3] = [Kind::Hset, Kind::Hincr, Kind::Hdel];
 
 /// The edits of one key, indexed by the words in their operands.
-pub(super) struct Elements<'a>(BTreeMap<&'a [u8], Element<'a>>);
+pub(super) struct Elements<'a>(SortedMap<&'a [u8], Element<'a>>);
 
 #[derive(Default)]
 struct Element<'a> {
@@ -31,7 +31,7 @@ struct Element<'a> {
 
 impl<'a> Elements<'a> {
     pub fn of(key: &'a Edits<'a>) -> Elements<'a> {
-        let mut words = BTreeMap::<_, Element>::new();
+        let mut words = SortedMap::<_, Element>::new();
         for edit in &key.edits {
             for (name, value) in pairs(edit) {
                 let element = words.entry(name).or_default();
@@ -105,7 +105,7 @@ fn pairs<'a>(edit: &Edit<'a>) -> Vec<(&'a [u8], &'a [u8])> {
 }
 
 /// Returns the members or fields among `values`, or `None` if the key may have another type or may have expired.
-fn names<'a>(key: &Edits, values: &'a [Bytes], shown: &Shown) -> Option<BTreeSet<&'a [u8]>> {
+fn names<'a>(key: &Edits, values: &'a [Bytes], shown: &Shown) -> Option<SortedSet<&'a [u8]>> {
     let begun = || key.edits.iter().filter(|edit| edit.tries > 0 && edit.start <= shown.end);
     let has_only =
         |kinds: &[Kind]| begun().all(|edit| kinds.contains(&edit.kind) || !edit.kind.has_operand());

@@ -10,6 +10,7 @@ use std::vec::Vec;
 
 use super::stage::Stage;
 use crate::base::rng::Stream;
+use crate::base::sorted::OrderBy;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{percent, pick};
 
@@ -50,7 +51,7 @@ pub fn draw(draft: &mut Draft, stage: &Stage) {
             at += 20 + draws.below(pause);
         }
     }
-    operations.sort();
+    operations.order();
     let listed: Vec<String> =
         operations.into_iter().filter(|one| one.0 < stage.end).map(|one| one.1).collect();
     draft.push("clients", &format!("timeout = '500ms'\noperations = [{}]", listed.join(", ")));

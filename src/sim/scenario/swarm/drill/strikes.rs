@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use super::stage::{FORMED, Stage};
 use crate::base::rng::Stream;
+use crate::base::sorted::OrderBy;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{ZONES, log, percent, pick};
 
@@ -78,7 +79,7 @@ pub fn draw(draft: &mut Draft, stage: &Stage, strikes: [Strike; 2]) -> Vec<Strin
     for at in (stage.start..stage.end.saturating_sub(stage.beat)).step_by(stage.beat as usize) {
         match is_roaming {
             true => draws.shuffle(&mut round.names),
-            false => round.names.sort(),
+            false => round.names.order(),
         }
         let lasts = stage.beat * (30 + draws.below(40)) / 100;
         faults.push(round.describe(strikes[0], at, lasts, draws));

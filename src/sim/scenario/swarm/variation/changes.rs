@@ -1,11 +1,12 @@
 //! Lists the differences between a scenario and its variation.
 
-use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
 use toml::{Table, Value};
+
+use crate::base::sorted::SortedSet;
 
 /// The number of removed lines, and of added lines, that the comment shows.
 const LINES_MAX: usize = 8;
@@ -24,8 +25,8 @@ pub fn comment(original: &Table, variation: &Table) -> String {
     comment
 }
 
-fn lines(file: &Table) -> BTreeSet<String> {
-    let mut lines = BTreeSet::new();
+fn lines(file: &Table) -> SortedSet<String> {
+    let mut lines = SortedSet::new();
     for (name, value) in file {
         match value {
             Value::Table(table) => lines.extend(table.iter().map(|(key, it)| format!("{name}.{key} = {it}"))),
