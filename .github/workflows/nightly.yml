@@ -51,12 +51,19 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           path: shards
-      - run: cargo run --locked --release -- merge shards/*/runs/*.jsonl --junit junit.xml
+      # Each shard runs several sweeps, and only the ledgers of the same sweep can be merged.
+      - run: |
+          code=0
+          for sweep in scenarios restarts joins; do
+            cargo run --locked --release --bin kvsim -- \
+              merge shards/*/runs/nightly-"$sweep"-*.jsonl --junit "junit-$sweep.xml" || code=$?
+          done
+          exit "$code"
       - uses: actions/upload-artifact@v4
         if: always()
         with:
           name: junit
-          path: junit.xml
+          path: junit-*.xml
   tests:
     runs-on: ubuntu-latest
     timeout-minutes: 350

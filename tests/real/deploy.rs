@@ -134,3 +134,12 @@ fn alerts_and_the_dashboard_use_only_metrics_and_labels_that_exist() {
     }
     assert!(count > 20, "{count}");
 }
+
+#[test]
+fn the_nightly_workflow_merges_each_sweep_separately() {
+    let ledger = Regex::new(r"--results .sim-results/runs/nightly-(\w*)").expect("valid");
+    let found = ledger.captures_iter(include_str!("../../.ci/nightly"));
+    let sweeps: Vec<String> = found.map(|found| found[1].to_owned()).collect();
+    let header = format!("for sweep in {}; do", sweeps.join(" "));
+    assert!(include_str!("../../.github/workflows/nightly.yml").contains(&header), "{header}");
+}
