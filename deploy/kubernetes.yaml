@@ -78,8 +78,9 @@ spec:
             - { name: KVNODE_HTTP, value: "0.0.0.0:9379" }
             - { name: KVNODE_ADVERTISE, value: "$(POD).kvnode-peers:7379" }
             - { name: KVNODE_ADVERTISE_CLIENT, value: "$(POD).kvnode-peers.$(NAMESPACE).svc:6379" }
-            # Once the cluster has formed, keep kvnode-0 from founding another one if it loses its volume: before you
-            # start it with an empty volume, put another member first in this list.
+            # Keeps kvnode-0 from founding a second cluster if it loses its volume. While DNS caches hold its old
+            # address, no member can tell it about the first one. This number must not exceed `replicas`.
+            - { name: KVNODE_FOUNDERS, value: "3" }
             - { name: KVNODE_SEEDS, value: "kvnode-0.kvnode-peers:7379,kvnode-1.kvnode-peers:7379" }
             - name: KVNODE_SECRET
               valueFrom: { secretKeyRef: { name: kvnode, key: secret } }

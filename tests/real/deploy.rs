@@ -48,6 +48,7 @@ fn the_pods_have_a_valid_configuration_and_respond_to_probes() {
         });
         let variables: BTreeMap<String, String> = variables.collect();
         check(&variables);
+        assert_eq!(variables["KVNODE_FOUNDERS"], "3", "a pod that lost its volume must not found a cluster");
         for (port, variable) in list(&container["ports"]).iter().zip(["CLIENT", "PEER", "HTTP"]) {
             let port = port["containerPort"].as_integer().expect("a number");
             assert!(variables[&format!("KVNODE_{variable}")].ends_with(&format!(":{port}")), "{variable}");
