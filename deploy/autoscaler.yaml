@@ -4,7 +4,11 @@
 #     externalRules:
 #       - seriesQuery: kvnode_nodes_wanted
 #         resources: { namespaced: false }
-#         metricsQuery: max(kvnode_nodes_wanted)
+#         metricsQuery: max(kvnode_nodes_wanted > sum without (state) (kvnode_members)) or vector(0)
+#
+# The query must return 0 unless the cluster wants to grow. If the metric is within 10% of the number of pods,
+# Kubernetes restores that number, and counts a pod that is still stopping. With ten or more pods, it would therefore
+# bring back a pod that shrink.yaml has just deleted.
 #
 #     kubectl apply -f deploy/autoscaler.yaml
 #

@@ -119,9 +119,11 @@ fn alerts_and_the_dashboard_use_only_metrics_and_labels_that_exist() {
     let label = Regex::new("(\\w+)=~?\"([^\"]+)\"").expect("valid");
     let mut count = 0;
     let scaler = deploy("autoscaler.yaml");
+    let growth = scaler.lines().find_map(|line| line.split_once("metricsQuery: ")).expect("a query").1;
+    assert!(growth.ends_with("or vector(0)"), "the metric must be 0 while the cluster shrinks");
     let scaler = Yaml::load_from_str(&scaler).expect("valid YAML");
     assert!(known.contains(text(&scaler[0]["spec"]["metrics"][0]["external"]["metric"]["name"])));
-    for query in alerts.chain(targets) {
+    for query in alerts.chain(targets).chain([growth.to_owned()]) {
         let query = query.replace("job=\"kvnode\"", "");
         for found in metric.find_iter(&query) {
             assert!(known.contains(found.as_str()), "{} does not exist", found.as_str());
