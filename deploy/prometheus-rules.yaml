@@ -3,6 +3,7 @@
 #     rule_files: [prometheus-rules.yaml]
 #     scrape_configs:
 #       - job_name: kvnode
+#         scrape_interval: 15s       # with the default of 1m, the rates and latencies in grafana.json stay empty
 #         basic_auth: { username: default, password_file: /etc/prometheus/kvnode-password }
 #         static_configs: [{ targets: ["node1:9379", "node2:9379"] }]
 

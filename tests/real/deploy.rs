@@ -108,6 +108,7 @@ fn alerts_and_the_dashboard_use_only_metrics_and_labels_that_exist() {
     let known: BTreeSet<&str> = metrics.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
 
     let (rules, board) = (deploy("prometheus-rules.yaml"), deploy("grafana.json"));
+    assert!(rules.contains("scrape_interval: 15s"), "a rate over one minute needs several samples");
     let rules = Yaml::load_from_str(&rules).expect("valid YAML");
     let alerts = list(&rules[0]["groups"][0]["rules"]).iter().map(|rule| text(&rule["expr"]).to_owned());
     let board: serde_json::Value = serde_json::from_str(&board).expect("valid JSON");
