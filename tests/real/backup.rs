@@ -1,4 +1,5 @@
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
@@ -296,4 +297,25 @@ fn the_revisions_of_a_restored_node_exceed_those_issued_since_the_backup() {
     }
     replace(&mut node, &backup);
     assert!(revision(&mut node) > last);
+}
+
+#[test]
+fn only_the_owner_can_read_data_and_backups() {
+    let assert_private = |folder: &Path| {
+        let files = fs::read_dir(folder).expect("a directory").map(|file| file.expect("an entry").path());
+        for path in files.chain([folder.to_path_buf()]) {
+            let found = path.metadata().expect("it exists");
+            let is_lock = found.is_file() && found.len() == 0;
+            assert!(is_lock || found.mode() & 0o077 == 0, "{path:?} has mode {:o}", found.mode());
+        }
+    };
+    let (scratch, ports) = (Scratch::new(), free_ports(2));
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    node.start();
+    node.connect().insist(&["SET", "k", "v"]);
+    let backup = scratch.0.join("backup");
+    back_up(&node, &backup);
+    node.kill();
+    assert_private(&node.data());
+    assert_private(&backup);
 }

@@ -14,7 +14,7 @@ pub mod traffic;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -59,11 +59,15 @@ pub struct RealDisk {
     ahead: ReadAhead,
 }
 
-/// Creates a directory that only its owner and its group can read, because the files in it need no password. An
-/// existing directory keeps its mode.
+/// The mode of new files that contain data. It protects them even in a directory that others can read, such as a mount
+/// point.
+pub const PRIVATE_FILE: u32 = 0o600;
+
+/// Creates a directory that only its owner can read, because the files in it need no password. An existing directory
+/// keeps its mode.
 pub fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    fs::DirBuilder::new().recursive(true).mode(0o750).create(path)
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 impl RealDisk {
@@ -115,7 +119,7 @@ impl Folder {
             if let Some(open) = lock(&self.open).get(&name) {
                 return Ok(open.clone());
             }
-            let options = OpenOptions::new().read(true).write(true).create(create).clone();
+            let options = OpenOptions::new().read(true).write(true).create(create).mode(PRIVATE_FILE).clone();
             // A backup shares its tables with the node, so write-protecting the backup write-protects them too.
             let file = options.open(self.path(name)).or_else(|error| match error.kind() {
                 std::io::ErrorKind::PermissionDenied if name.kind == FileKind::Table && !create => {

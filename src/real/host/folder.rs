@@ -168,7 +168,7 @@ mod tests {
         let path = scratch("one-owner").join("deep/down");
         let first = open(&path).expect("the directory is new");
         let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("it exists"));
-        assert_eq!(mode & 0o007, 0, "other users must not read the data");
+        assert_eq!(mode & 0o077, 0, "other users must not read the data");
         assert!(matches!(open(&path), Err(FolderError::Busy { .. })));
         assert!(is_in_use(&path).expect("the lock is readable"));
         drop(first);

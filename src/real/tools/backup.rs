@@ -33,7 +33,7 @@ use crate::node::cluster::notes::Notes;
 use crate::node::identity;
 use crate::node::open::OpenError;
 use crate::real::host::backup::Moment;
-use crate::real::host::disk::{LOCK, RealDisk};
+use crate::real::host::disk::{LOCK, RealDisk, create_private};
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::Inventory;
@@ -158,7 +158,7 @@ fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
 fn copy_members(node: &Remote, before: &[Moment], partial: &Path, salvages: bool) -> io::Result<()> {
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
-        fs::create_dir_all(&target).map_err(|cause| {
+        create_private(&target).map_err(|cause| {
             error(ErrorKind::Other, &target, format!("{cause}; choose a directory that this user may create"))
         })?;
         copy(node, index, &target, salvages)?;

@@ -3,11 +3,13 @@
 use std::format;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::string::ToString;
 use std::vec::Vec;
 
 use crate::disk::FileName;
+use crate::real::host::disk::PRIVATE_FILE;
 
 /// The number of bytes written to a file between syncs.
 const PIECE: u64 = 512 << 10;
@@ -33,7 +35,8 @@ pub fn link(from: &Path, to: &Path) -> io::Result<()> {
 /// entire new file.
 pub fn write(from: &mut impl Read, to: &Path) -> io::Result<u64> {
     let failed = |cause: io::Error| error(cause.kind(), to, cause);
-    let mut file = File::create_new(to).map_err(failed)?;
+    let mut file =
+        File::options().write(true).create_new(true).mode(PRIVATE_FILE).open(to).map_err(failed)?;
     let mut bytes = 0;
     loop {
         let piece = io::copy(&mut from.take(PIECE), &mut file).map_err(failed)?;
