@@ -149,6 +149,7 @@ struct Limits {
     hints_bytes_max: Option<Field>,
     hint_age_max: Option<Field>,
     clients_max: Option<Field>,
+    clients_bytes_max: Option<Field>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -209,6 +210,9 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let mut redis = Settings { syncs, ..Settings::default() };
     set(&mut redis.clients_max, &file.limits.clients_max, |field| whole(field, 1..=65_536))?;
+    set(&mut redis.clients_bytes_max, &file.limits.clients_bytes_max, |field| {
+        whole(field, 1 << 20..=1 << 40)
+    })?;
     set(&mut redis.transactions, &file.redis.transactions, |field| match field.get_ref().as_str() {
         Some("ordered") => Ok(Transactions::Ordered),
         Some("refused") => Ok(Transactions::Refused),

@@ -19,6 +19,7 @@
 //! - `settings`: settings that change across a restart, and keys at their size limit.
 //! - `garbage`: invalid input on both ports.
 //! - `crowds`: thousands of connections, and clients that do not read their replies.
+//! - `memory`: the limit on the memory held for clients.
 //! - `faulty_disk`: hung and full disks.
 //! - `admin`: the HTTP port.
 //! - `backup`: backups of running nodes, and restores of a single node or a whole cluster.
@@ -49,6 +50,7 @@ mod locks;
 mod lost_disk;
 mod many_cores;
 mod members;
+mod memory;
 mod operator;
 mod peer_tls;
 mod redis;

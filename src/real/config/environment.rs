@@ -46,7 +46,7 @@ const TEXTS: [&str; 11] = [
 ];
 /// Settings whose values must not appear in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 41] = [
+const OTHER_SETTINGS: [&str; 42] = [
     "sync",
     "client",
     "peer",
@@ -77,6 +77,7 @@ const OTHER_SETTINGS: [&str; 41] = [
     "limits.hints_bytes_max",
     "limits.hint_age_max",
     "limits.clients_max",
+    "limits.clients_bytes_max",
     "storage.memtable_bytes",
     "storage.cache_bytes",
     "timing.gossip_every",

@@ -131,6 +131,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("limits.hints_bytes_max", node.limits.hints_bytes_max.to_string()),
         ("limits.hint_age_max", node.hint_age_max.to_string()),
         ("limits.clients_max", redis.clients_max.to_string()),
+        ("limits.clients_bytes_max", redis.clients_bytes_max.to_string()),
         ("storage.memtable_bytes", node.storage.memtable_bytes.to_string()),
         ("storage.cache_bytes", node.storage.cache_bytes.to_string()),
         ("timing.gossip_every", node.gossip_every.to_string()),

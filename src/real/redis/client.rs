@@ -16,6 +16,7 @@ use tracing::debug;
 use crate::real::host::inbox::Answers;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
+use crate::real::redis::budget::EVICTED;
 use crate::real::redis::clients::Ends;
 use crate::real::redis::server::Server;
 use crate::real::redis::session::{STRANGER_MAX, Session};
@@ -32,6 +33,9 @@ const BATCHES_MAX: u32 = 4;
 /// The limit for a *long pipeline*. Many clients send a whole pipeline before they read any reply. Once the unread
 /// replies have filled the buffers, such a client can finish only if the node keeps reading.
 const PIPELINE_MAX: usize = 128 << 20;
+/// How long a long pipeline stops growing after its client has read replies, if memory is short. Such a client makes
+/// progress without more buffering, which could only get it evicted.
+const PIPELINE_REST: Duration = Duration::from_secs(1);
 /// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
 /// or the partial request would stay in memory indefinitely.
 pub const STALL: Duration = Duration::from_secs(30);
@@ -66,11 +70,12 @@ impl Clients {
         };
         if let Some(objection) = self.0.entrance.objection(&transport) {
             self.0.traffic.refused.add(1);
-            let _left = refuse(&mut transport, objection).await;
+            // Redis uses the same error code in protected mode.
+            let _left = refuse(&mut transport, &format!("DENIED {objection}")).await;
             return;
         }
         let (replies, answers) = unbounded_channel();
-        let connection = Connection {
+        let mut connection = Connection {
             traffic: self.0.traffic.clone(),
             pipelines: self.0.pipelines.clone(),
             long_pipeline: None,
@@ -87,14 +92,23 @@ impl Clients {
             ended: false,
             rests_until: None,
         };
-        // An error means that the client disconnected or stalled. Neither is worth logging.
-        let _left = connection.run(patience, stop).await;
+        let account = connection.session.account().clone();
+        tokio::select! {
+            biased;
+            // An error means that the client disconnected, stalled or was evicted. None of these is logged here.
+            _left = connection.run(patience, stop) => {}
+            () = account.eviction() => {}
+        }
+        // In the middle of a reply, the client would take the error for part of a value.
+        if account.is_evicted() && connection.written == 0 {
+            let _left = refuse(&mut connection.into_transport(), EVICTED).await;
+        }
     }
 }
 
-/// Sends an error and closes the connection. The error code is the one that Redis uses in protected mode.
-async fn refuse(transport: &mut Transport, objection: &str) -> io::Result<()> {
-    transport.write_all(format!("-DENIED {objection}\r\n").as_bytes()).await?;
+/// Sends an error and closes the connection.
+async fn refuse(transport: &mut Transport, error: &str) -> io::Result<()> {
+    tokio::time::timeout(STALL, transport.write_all(format!("-{error}\r\n").as_bytes())).await??;
     end(transport).await?;
     discard(transport).await
 }
@@ -157,12 +171,25 @@ struct Connection {
     unauthenticated: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
-    /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes.
+    /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes,
+    /// and for [`PIPELINE_REST`].
     rests_until: Option<Instant>,
 }
 
 impl Connection {
-    async fn run(mut self, patience: Duration, mut stop: watch::Receiver<bool>) -> io::Result<()> {
+    /// Frees everything but the socket.
+    fn into_transport(self) -> Transport {
+        self.transport
+    }
+
+    /// Updates the connection's account. Fails if the connection has been evicted.
+    fn charge(&self) -> io::Result<()> {
+        // A buffer grows by doubling, so it has used about half of its capacity, even if it is nearly empty now.
+        self.session.charge(self.input.len().max(self.input.capacity() / 2) + self.output.len());
+        if self.session.account().is_evicted() { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) }
+    }
+
+    async fn run(&mut self, patience: Duration, mut stop: watch::Receiver<bool>) -> io::Result<()> {
         let mut stopping = pin!(stop.wait_for(|&stop| stop));
         loop {
             while self.turn()? {
@@ -249,6 +276,7 @@ impl Connection {
         for batches in 1.. {
             let taken = self.session.feed(&self.input[self.used..], self.output.len());
             self.used += taken;
+            self.charge()?;
             self.note_progress(taken);
             self.unauthenticated = if self.session.is_known() { 0 } else { self.unauthenticated + taken };
             if self.unauthenticated > UNAUTHENTICATED_MAX {
@@ -276,7 +304,7 @@ impl Connection {
         // Input that needs nothing from the node never makes this task wait.
         let is_greedy = self.used - start >= READ / 2 && self.session.is_idle();
         // Moving a long pipeline's input after every batch would take quadratic time.
-        if self.used >= self.input.len() / 2 {
+        if self.used >= self.input.len() / 4 {
             self.input.drain(..core::mem::take(&mut self.used));
         }
         if self.long_pipeline.take_if(|_| self.input.len() < AHEAD_MAX).is_some() {
@@ -286,6 +314,7 @@ impl Connection {
             // Free the memory used by a large value.
             self.input = Vec::new();
         }
+        self.charge()?;
         Ok(is_greedy)
     }
 
@@ -308,6 +337,9 @@ impl Connection {
         self.traffic.sent.add(bytes);
         self.written += bytes;
         self.unread = None;
+        if self.long_pipeline.is_some() && self.session.account().is_budget_tight() {
+            self.rests_until = Some(Instant::now() + PIPELINE_REST);
+        }
         assert!(self.written <= self.output.len());
         if self.written == self.output.len() {
             self.output.clear();

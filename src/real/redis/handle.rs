@@ -21,6 +21,7 @@ use crate::node::request::{Command, Options, Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
 use crate::quorum::tally::Level;
 use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Ticket};
+use crate::real::redis::budget::{Charge, EVICTED, SMALL};
 use crate::real::redis::held::Held;
 use crate::real::redis::server::Server;
 use crate::real::redis::users::User;
@@ -63,12 +64,25 @@ pub struct Handle {
     written: Arc<AtomicBool>,
     /// The total running time of the command's scripts, in microseconds.
     scripted: Arc<AtomicU64>,
+    /// The memory that the command holds.
+    pub charge: Arc<Charge>,
 }
 
 impl Handle {
-    pub fn new(server: Server, user: Arc<User>, defaults: Options) -> Handle {
+    pub fn new(server: Server, user: Arc<User>, defaults: Options, charge: Charge) -> Handle {
         let (options, read, written, scripted) = Default::default();
-        Handle { server, user, defaults, options, read, written, scripted }
+        Handle { server, user, defaults, options, read, written, scripted, charge: charge.into() }
+    }
+
+    /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists.
+    pub fn for_step(&self) -> Handle {
+        Handle { charge: self.charge.account.charge().into(), ..self.clone() }
+    }
+
+    /// Charges for keys that a listing keeps. Fails if the connection has been evicted.
+    pub fn keep<'a>(&self, keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), String> {
+        self.charge.add(keys.into_iter().map(|key| size_of::<(Bytes, Holds)>() + key.len()).sum());
+        if self.charge.account.is_evicted() { Err(EVICTED.into()) } else { Ok(()) }
     }
 
     /// Returns a handle for a command with the given `options`.
@@ -128,7 +142,12 @@ impl Handle {
         let mut outcomes = Vec::with_capacity(requests.len());
         let (inherited, strong) = (self.options.or(&self.defaults), self.server.inbox.strong());
         let mut requests = requests.into_iter().peekable();
+        let mut held = 0;
         while requests.peek().is_some() {
+            // An eviction stops only long reads, so that it does not leave a command like `RENAME` half done.
+            if held > SMALL && self.charge.account.is_evicted() {
+                return Err(EVICTED.into());
+            }
             let some = requests.by_ref().take(self.server.depth(TOGETHER)).map(|mut request| {
                 options::inherit(&mut request, &inherited, &strong);
                 request
@@ -145,6 +164,8 @@ impl Handle {
                     "ERR the command would read more than {READ_MAX} bytes: request fewer keys"
                 ));
             }
+            held += bytes;
+            self.charge.add(bytes);
             outcomes.extend(some);
         }
         Ok(outcomes)
@@ -226,7 +247,7 @@ impl Handle {
         let options = Options { r: Some(Level::Quorum), ..Options::default() };
         for keys in disputed.chunks(TOGETHER) {
             // The values are dropped at once, so they do not count towards the command's read limit.
-            let node = Handle { read: Arc::default(), ..self.with(options.clone()) };
+            let node = Handle { read: Arc::default(), ..self.with(options.clone()).for_step() };
             let get = |key: &Bytes| node.request(key, Command::Get { context: None });
             for (key, outcome) in
                 keys.iter().zip(node.ask(keys.iter().map(get).collect()).await.unwrap_or_default())
@@ -307,7 +328,7 @@ impl Handle {
 
 /// Returns the memory footprint of a read outcome, in bytes. Writes do not count towards the read limit, because
 /// `FLUSHDB` may delete any number of keys.
-fn read_bytes(outcome: &Outcome) -> usize {
+pub fn read_bytes(outcome: &Outcome) -> usize {
     match outcome {
         Outcome::Found { values, .. } => {
             OUTCOME + values.iter().map(|found| found.value.len()).sum::<usize>()

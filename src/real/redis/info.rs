@@ -62,7 +62,7 @@ fn own(server: &Server) -> Vec<Section> {
                 server.settings.clients_max
             ),
         ),
-        ("Memory", format!("{}maxmemory:0\r\nmaxmemory_policy:noeviction\r\n", process::memory())),
+        ("Memory", memory(server)),
         (
             "Persistence",
             "loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:1\r\naof_rewrite_in_progress:0\r\n"
@@ -88,19 +88,29 @@ fn about(server: &Server) -> String {
     )
 }
 
-/// Returns the client connection counters. The eviction count is always zero, because keys are never evicted.
+fn memory(server: &Server) -> String {
+    format!(
+        "{}maxmemory:0\r\nmaxmemory_policy:noeviction\r\nmem_clients_normal:{}\r\nmaxmemory_clients:{}\r\n",
+        process::memory(),
+        server.budget.bytes(),
+        server.settings.clients_bytes_max
+    )
+}
+
+/// Returns the client connection counters. `evicted_keys` is always zero, because keys are never evicted.
 fn stats(server: &Server) -> String {
     let traffic = &server.traffic;
     format!(
         "total_connections_received:{}\r\ntotal_commands_processed:{}\r\ninstantaneous_ops_per_sec:{}\r\n\
          total_net_input_bytes:{}\r\ntotal_net_output_bytes:{}\r\nrejected_connections:{}\r\nevicted_keys:0\r\n\
-         acl_access_denied_auth:{}\r\n",
+         evicted_clients:{}\r\nacl_access_denied_auth:{}\r\n",
         server.roll.total(),
         traffic.commands.get(),
         traffic.rate(),
         traffic.received.get(),
         traffic.sent.get(),
         traffic.refused.get(),
+        server.budget.evictions(),
         server.users.denied.get()
     )
 }

@@ -10,6 +10,9 @@ use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::node::request::Request;
 
+/// The approximate memory that a parsed command needs for each key, in bytes, excluding the key's text.
+pub const KEY_OVERHEAD: usize = size_of::<Request>() + size_of::<Touch>();
+
 /// A command's access to a single key or to the entire keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touch {

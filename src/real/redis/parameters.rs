@@ -9,7 +9,7 @@ use crate::real::redis::glob;
 use crate::real::redis::server::Server;
 use crate::real::redis::word::quoted;
 
-fn all(server: &Server) -> [(&'static str, String); 15] {
+fn all(server: &Server) -> [(&'static str, String); 16] {
     let text = str::to_owned;
     [
         ("appendfsync", text(if server.settings.syncs { "always" } else { "no" })),
@@ -18,6 +18,7 @@ fn all(server: &Server) -> [(&'static str, String); 15] {
         ("databases", text("1")),
         ("maxclients", server.settings.clients_max.to_string()),
         ("maxmemory", text("0")),
+        ("maxmemory-clients", server.settings.clients_bytes_max.to_string()),
         ("maxmemory-policy", text("noeviction")),
         ("notify-keyspace-events", text("")),
         ("proto-max-bulk-len", server.node.value_max.to_string()),

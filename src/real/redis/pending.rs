@@ -7,6 +7,7 @@ use std::vec::Vec;
 
 use crate::real::host::inbox::{Answer, Origin};
 use crate::real::redis::form::Form;
+use crate::real::redis::handle::read_bytes;
 use crate::real::redis::keys::Claims;
 use crate::real::redis::resp::{self, Dialect, Value};
 
@@ -23,6 +24,8 @@ pub struct Pending {
     first: u64,
     /// The total length of the finished replies.
     bytes: usize,
+    /// The total size of the responses to unfinished commands.
+    partial: usize,
 }
 
 #[derive(Debug)]
@@ -47,13 +50,15 @@ pub struct Waiting {
     /// One entry per request: the response, or `None` if it has not arrived yet. Empty if the command has only one
     /// request, because a single response needs no buffering.
     answers: Vec<Option<Answer>>,
+    /// The total size of these responses.
+    bytes: usize,
 }
 
 impl Waiting {
     pub fn new(claims: Claims, form: Option<Form>, requests: usize) -> Waiting {
         assert!(requests > 0, "a waiting command must have at least one request");
         let answers = if requests == 1 { Vec::new() } else { vec![None; requests] };
-        Waiting { claims, form, answers }
+        Waiting { claims, form, answers, bytes: 0 }
     }
 
     /// Records the response to request `part`. Returns the reply if no other response is outstanding.
@@ -107,6 +112,11 @@ impl Pending {
         self.bytes >= FINISHED_MAX
     }
 
+    /// Returns the memory that the replies and their parts use, in bytes.
+    pub fn held(&self) -> usize {
+        self.bytes + self.partial
+    }
+
     /// Adds a command whose reply is already known.
     pub fn done(&mut self, dialect: Dialect, value: Value) {
         self.slots.push_back(Slot { dialect, state: finished(value, &mut self.bytes) });
@@ -125,7 +135,15 @@ impl Pending {
         let State::Waiting(waiting) = &mut slot.state else {
             panic!("command {seq} has already been answered");
         };
+        if let Answer::Outcome(outcome) = &answer
+            && !waiting.answers.is_empty()
+        {
+            let bytes = read_bytes(outcome);
+            waiting.bytes += bytes;
+            self.partial += bytes;
+        }
         let reply = waiting.answer(part, answer)?;
+        self.partial -= waiting.bytes;
         let claims = core::mem::take(&mut waiting.claims);
         slot.state = finished(reply, &mut self.bytes);
         Some(claims)
@@ -137,6 +155,8 @@ impl Pending {
         while out.len() < bytes_max
             && let Some(Slot { dialect, state: State::Done(value, bytes) }) = self.slots.front()
         {
+            // Growing step by step would leave several copies of a large reply with the allocator.
+            out.reserve(*bytes);
             resp::write(value, *dialect, out);
             self.bytes -= bytes;
             self.slots.pop_front();

@@ -85,6 +85,7 @@ pub async fn next(
     let mut from: Place = (Slot(cursor.slot), Bytes::default());
     for page in 1.. {
         let Listed { keys, next, .. } = node.list(from, size).await?;
+        node.keep(keys.iter().map(|(key, _)| key))?;
         found.extend(keys);
         let Some(place) = next else { return Ok((found, None)) };
         // If the pages cover only part of a slot, that slot is deferred to the next call.
@@ -110,8 +111,10 @@ pub async fn all(
     let mut found = Vec::new();
     let mut from = Some((Slot(0), Bytes::default()));
     while let Some(place) = from.filter(|_| found.len() <= max) {
-        let Listed { keys, next, .. } = node.list(place, PAGE_MAX).await?;
-        found.extend(keys.into_iter().filter(&is_wanted));
+        let Listed { mut keys, next, .. } = node.list(place, PAGE_MAX).await?;
+        keys.retain(&is_wanted);
+        node.keep(keys.iter().map(|(key, _)| key))?;
+        found.extend(keys);
         from = next;
     }
     let is_all = found.len() <= max;
@@ -134,6 +137,8 @@ async fn part_of_slot(
         for entry in keys.into_iter().filter(|(key, _)| slot_of(key).0 == cursor.slot) {
             let hash = hash_of(&entry.0);
             if hash >= cursor.hash && dropped.is_none_or(|dropped| hash < dropped) {
+                // Once the list is full, each new key replaces another.
+                node.keep(dropped.is_none().then_some(&entry.0))?;
                 lowest.entry(hash).or_default().push(entry);
                 kept += 1;
             }

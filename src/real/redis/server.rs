@@ -12,6 +12,7 @@ use crate::base::id::NodeId;
 use crate::node::config::Config;
 use crate::real::hex;
 use crate::real::host::inbox::{Asked, Batch, Event, Inbox, Replies, depth};
+use crate::real::redis::budget::Budget;
 use crate::real::redis::clients::Roll;
 use crate::real::redis::script::scripts::Scripts;
 use crate::real::redis::traffic::Traffic;
@@ -44,6 +45,7 @@ pub struct Server {
     pub scripts: Arc<Scripts>,
     /// The permits for long pipelines, which limit the memory that such pipelines use.
     pub pipelines: Arc<Semaphore>,
+    pub budget: Arc<Budget>,
 }
 
 /// The client interface settings.
@@ -51,6 +53,8 @@ pub struct Server {
 pub struct Settings {
     /// The maximum number of concurrent connections.
     pub clients_max: usize,
+    /// The limit of the [`Budget`], in bytes. The default has room for the largest reply or the longest pipeline.
+    pub clients_bytes_max: usize,
     pub transactions: Transactions,
     /// Whether writes are synced to disk before they are acknowledged.
     pub syncs: bool,
@@ -58,7 +62,12 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { clients_max: 1024, transactions: Transactions::default(), syncs: true }
+        Settings {
+            clients_max: 1024,
+            clients_bytes_max: 256 << 20,
+            transactions: Transactions::default(),
+            syncs: true,
+        }
     }
 }
 
@@ -94,6 +103,7 @@ impl Server {
             turns,
             scripts,
             pipelines,
+            budget: Budget::new(settings.clients_bytes_max),
         }
     }
 

@@ -23,13 +23,14 @@ use crate::base::bytes::Bytes;
 use crate::node::request::Options;
 use crate::real::host::inbox::{Answer, Answers, Asked, Origin, Replies, Ticket};
 use crate::real::redis::action::{Acl, Action, Requests, Step};
+use crate::real::redis::budget::{Account, Charge};
 use crate::real::redis::clients::{About, Ends};
 use crate::real::redis::command::interpret;
 use crate::real::redis::commands::connection::ONE_DATABASE;
 use crate::real::redis::commands::refused::has_subcommands;
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::Handle;
-use crate::real::redis::keys::{Claim, Claims, Keys, Touch};
+use crate::real::redis::keys::{Claim, Claims, KEY_OVERHEAD, Keys, Touch};
 use crate::real::redis::pending::{Pending, Waiting};
 use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::resp::{self, Dialect, Parsed, ProtocolError, Value};
@@ -69,6 +70,10 @@ pub struct Session {
     server: Server,
     /// The connection's ID.
     number: u64,
+    /// The memory that the connection holds, excluding that of its tasks.
+    charge: Charge,
+    /// The size of the command or transaction that is being started, in bytes.
+    starting: usize,
     user: Arc<User>,
     replies: Replies,
     dialect: Dialect,
@@ -105,8 +110,11 @@ pub struct Session {
 impl Session {
     /// Creates the session for a new connection. The node sends its responses through `replies`.
     pub fn new(server: Server, ends: Ends, replies: Replies) -> Session {
+        let number = server.roll.enter(ends);
         Session {
-            number: server.roll.enter(ends),
+            number,
+            charge: server.budget.open(number).charge(),
+            starting: 0,
             user: server.users.newcomer(),
             server,
             replies,
@@ -162,6 +170,7 @@ impl Session {
                 Ok(Parsed::Request { args, used: bytes }) => {
                     if !args.is_empty() {
                         self.call(&args);
+                        self.starting = bytes + args.len() * size_of::<Bytes>();
                         let strong = strong.get_or_insert_with(|| self.server.inbox.strong());
                         if !self.begin(interpret(&args, &self.user, strong), &args, bytes) {
                             break;
@@ -211,6 +220,16 @@ impl Session {
     /// Updates this connection's entry in `CLIENT LIST`.
     fn show(&self) {
         self.server.roll.note(self.number, &self.called, &self.user, self.dialect);
+    }
+
+    pub fn account(&self) -> &Arc<Account> {
+        &self.charge.account
+    }
+
+    /// Charges the account for the session's memory and for `buffers` more bytes.
+    pub fn charge(&self, buffers: usize) {
+        let queued = self.transaction.as_ref().map_or(0, Transaction::held);
+        self.charge.set(buffers + self.pending.held() + queued + self.watches.held());
     }
 
     /// Stops reading. The connection closes once all pending commands have been answered.
@@ -436,6 +455,7 @@ impl Session {
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
                 let watches = core::mem::take(&mut self.watches);
+                self.starting = transaction.held() + watches.held();
                 let lanes = Some(Turns::lanes(&touches)).filter(|lanes| lanes.len() <= LANES_HELD_MAX);
                 let (has_turns, has_scripts) = (lanes.is_some(), transaction.has_scripts());
                 let steps = move |handle| transaction.run(watches, has_turns, handle);
@@ -518,9 +538,12 @@ impl Session {
         self.open += 1;
         self.server.inbox.begun(1);
         let seq = self.pending.wait(self.dialect, Waiting::new(claims, None, 1));
-        let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone());
+        let (charge, bytes) = (self.account().charge(), self.starting + touches.len() * KEY_OVERHEAD);
+        let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone(), charge);
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         tokio::spawn(async move {
+            // By now, the session no longer charges for the same bytes.
+            handle.charge.add(bytes);
             let running = task.run(&handle);
             let is_orphaned = async {
                 ticket.replies.closed().await;

@@ -10,10 +10,11 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
+use crate::real::redis::budget::Charge;
 use crate::real::redis::change::change;
 use crate::real::redis::command::interpret;
 use crate::real::redis::handle::Handle;
-use crate::real::redis::keys::Touch;
+use crate::real::redis::keys::{KEY_OVERHEAD, Touch};
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::pending::{REPLY_MAX, fitted};
 use crate::real::redis::perform::{perform, touches};
@@ -40,11 +41,17 @@ const ONE_CHANGE: &str = "UNSUPPORTED nothing was run: a transaction on a strong
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     keys: BTreeSet<Bytes>,
+    /// The total length of the keys.
+    held: usize,
     /// The context of each register at the time of `WATCH`.
     contexts: Arc<Mutex<BTreeMap<Bytes, Bytes>>>,
 }
 
 impl Watches {
+    pub fn held(&self) -> usize {
+        self.held
+    }
+
     /// Starts watching the registers in `keys`. Returns the task that reads them.
     pub fn add(&mut self, keys: Vec<Bytes>) -> Task {
         if self.keys.len() + keys.iter().filter(|key| !self.keys.contains(*key)).count() > WATCHED_MAX {
@@ -52,6 +59,7 @@ impl Watches {
             return Task::new(None, Vec::new(), |_| ready(Err(error)));
         }
         self.keys.extend(keys.iter().cloned());
+        self.held = self.keys.iter().map(|key| key.len()).sum();
         // A pipelined read must not overtake `WATCH`, or it could return a value older than the watched one.
         let (contexts, touches) = (self.contexts.clone(), keys.iter().map(Touch::write).collect());
         Task::new(None, touches, async move |node: Handle| {
@@ -82,6 +90,8 @@ pub struct Transaction {
     queue: Vec<Queued>,
     /// The total size of the requests and of the known replies, in bytes.
     bytes: usize,
+    /// The memory that the queue uses beyond `bytes`: each command is kept both parsed and as words.
+    overhead: usize,
     /// Whether any command was rejected. If so, `EXEC` runs no commands.
     is_wrong: bool,
     /// Whether any command may change the script cache.
@@ -104,11 +114,11 @@ impl Transaction {
                 format!("ERR a transaction can have at most {COMMANDS_MAX} commands and {BYTES_MAX} bytes")
             }
             Action::Reply(_) | Action::Ask { .. } | Action::Task(_) => {
-                let words = if !touches(&action).is_empty() {
-                    words.iter().map(|word| Bytes::new(word)).collect()
-                } else {
-                    Vec::new()
-                };
+                let keys = touches(&action).len();
+                self.overhead += size_of::<Queued>() + bytes + keys * KEY_OVERHEAD;
+                self.overhead += 2 * words.len() * size_of::<Bytes>();
+                let words =
+                    if keys > 0 { words.iter().map(|word| Bytes::new(word)).collect() } else { Vec::new() };
                 self.queue.push(Queued { action, words });
                 return Value::Simple("QUEUED");
             }
@@ -116,8 +126,13 @@ impl Transaction {
         };
         // The queue is no longer needed, because none of its commands will run.
         self.is_wrong = true;
-        self.queue = Vec::new();
+        (self.queue, self.overhead) = (Vec::new(), 0);
         Value::Error(error)
+    }
+
+    /// Returns the approximate memory that the queue uses, in bytes.
+    pub fn held(&self) -> usize {
+        if self.queue.is_empty() { 0 } else { self.bytes + self.overhead }
     }
 
     pub fn is_wrong(&self) -> bool {
@@ -158,12 +173,13 @@ impl Transaction {
                 quoted(other)
             ));
         }
+        let charge = handle.charge.account.charge();
         if let Some(key) = key {
             if self.queue.iter().any(|queued| queued.words.first().is_some_and(|name| is(name, "KV.WITH"))) {
                 return Err(ONE_CHANGE.to_owned());
             }
             let commands: Vec<Step> = self.queue.iter().map(Step::of).collect();
-            let work = |copy| ready(apply(&commands, copy));
+            let work = |copy| ready(apply(&commands, copy, &charge));
             match change(&handle, &key, watched.get(&key), work).await {
                 // The commands cannot be combined into a single update. A client that did not use `WATCH` might not
                 // need isolation, so each command runs separately.
@@ -186,11 +202,23 @@ impl Transaction {
                 _ => BTreeSet::new(),
             };
             let _turn = handle.server.turns.take(lanes).await;
-            replies.push(fitted(perform(action, &handle).await, &mut room));
+            let reply = perform(action, &handle.for_step()).await;
+            replies.push(kept(reply, &mut room, &charge));
             handle.server.traffic.transacted.add(1);
         }
         Ok(Value::Array(replies))
     }
+}
+
+/// Returns what a transaction keeps of a reply, and charges for it. The transaction of an evicted connection continues,
+/// but its replies are never sent.
+fn kept(reply: Value, room: &mut usize, charge: &Charge) -> Value {
+    if charge.account.is_evicted() {
+        return Value::Null;
+    }
+    let reply = fitted(reply, room);
+    charge.set(REPLIES_MAX - *room);
+    reply
 }
 
 /// A command within a register update.
@@ -211,7 +239,7 @@ impl Step {
 
 /// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in a register
 /// update.
-fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), String> {
+fn apply(commands: &[Step], mut copy: OneKey, charge: &Charge) -> Result<(Vec<Value>, OneKey), String> {
     let (mut replies, mut room) = (Vec::with_capacity(commands.len()), REPLIES_MAX);
     for command in commands {
         let words = match command {
@@ -226,7 +254,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
         };
         replies.push(match copy.call(&words) {
             Err(error) if error.starts_with("UNSUPPORTED ") => return Err(error),
-            reply => fitted(reply.unwrap_or_else(Value::Error), &mut room),
+            reply => kept(reply.unwrap_or_else(Value::Error), &mut room, charge),
         });
     }
     Ok((replies, copy))

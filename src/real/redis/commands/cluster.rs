@@ -80,6 +80,7 @@ fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
         while let Some(place) = from.filter(|place| place.0 == slot && found.len() < max) {
             let Listed { keys, next, .. } = node.list(place, size).await?;
             size = PAGE_MAX.min(4 * size);
+            node.keep(keys.iter().map(|(key, _)| key))?;
             found.extend(keys.into_iter().map(|(key, _)| key).filter(|key| slot_of(key) == slot));
             from = next;
         }

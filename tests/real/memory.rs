@@ -1,0 +1,92 @@
+//! Tests for `limits.clients_bytes_max`.
+
+use std::io::Write;
+
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
+
+const VALUE: usize = 100_000;
+
+/// Starts a node that has room for about 20 copies of the value of `large`.
+fn node(scratch: &Scratch) -> Node {
+    let (ports, more) = (free_ports(2), "sync = false\nlimits.clients_bytes_max = 2097152");
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], more);
+    node.start();
+    node.connect().insist(&["SET", "large", &"x".repeat(VALUE)]);
+    node
+}
+
+fn repeated<'a>(name: &'a str, word: &'a str, count: usize) -> Vec<&'a str> {
+    [vec![name], vec![word; count]].concat()
+}
+
+#[track_caller]
+fn assert_evicted(mut client: Client) {
+    let last = std::iter::from_fn(|| client.receive().ok()).last();
+    let Some(Value::Text(last)) = last else { panic!("the last reply should be an error") };
+    assert!(last.starts_with("-UNKNOWN") && last.contains("limits.clients_bytes_max"), "{last:.200}");
+}
+
+#[test]
+fn every_way_of_holding_memory_counts() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let (mut small, large) = (node.connect(), "x".repeat(VALUE));
+    let pipelines = [
+        vec![repeated("MGET", "large", 30)],
+        // The reply is short, but the values are kept until the command ends.
+        vec![repeated("EXISTS", "large", 200)],
+        [vec![vec!["MULTI"]], vec![vec!["SET", "k", &large]; 30]].concat(),
+        // Short keys take far more memory in the queue than on the wire.
+        vec![vec!["MULTI"], repeated("MGET", "k", 30_000)],
+    ];
+    for pipeline in &pipelines {
+        let mut client = node.connect();
+        pipeline.iter().for_each(|command| client.send(command));
+        assert_evicted(client);
+        assert!(small.call(&["GET", "large"]) == Value::from(&*large));
+    }
+    let mut client = node.connect();
+    let unfinished = format!("*99\r\n{}", format!("${VALUE}\r\n{large}\r\n").repeat(30));
+    let _closed = client.stream.get_mut().write_all(unfinished.as_bytes());
+    assert_evicted(client);
+    assert_eq!(node.info("evicted_clients"), pipelines.len() as u64 + 1);
+    eventually("the release of all memory", || (node.info("mem_clients_normal") == 0).then_some(()));
+}
+
+#[test]
+fn an_idle_hoarder_makes_room_for_a_smaller_client() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let (mut hoarder, large) = (node.connect(), "x".repeat(VALUE));
+    hoarder.call(&["MULTI"]);
+    (0..8).for_each(|_| assert_eq!(hoarder.call(&["SET", "k", &large]), Value::from("QUEUED")));
+    assert!(node.info("mem_clients_normal") > 16 * VALUE as u64);
+    assert!(!node.connect().call(&repeated("MGET", "large", 8)).is_error());
+    assert_evicted(hoarder);
+}
+
+#[test]
+fn an_eviction_does_not_cut_a_transaction_short() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let mut client = node.connect();
+    client.send(&["MULTI"]);
+    (0..30).for_each(|_| client.send(&["GET", "large"]));
+    client.send(&["RENAME", "large", "renamed"]);
+    client.send(&["EXEC"]);
+    assert_evicted(client);
+    let mut other = node.connect();
+    eventually("the last command", || {
+        (other.call(&["EXISTS", "renamed"]) == Value::Integer(1)).then_some(())
+    });
+}
+
+#[test]
+fn watched_keys_count() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let mut client = node.connect();
+    let keys: Vec<String> = (0..300).map(|number| format!("strong:{number:01000}")).collect();
+    client.insist(&[vec!["WATCH"], keys.iter().map(String::as_str).collect()].concat());
+    assert!(node.info("mem_clients_normal") > 300_000);
+}
