@@ -17,6 +17,7 @@ mod casualty;
 mod changes;
 mod clients;
 mod cluster;
+mod crowd;
 mod draft;
 pub mod draws;
 mod drill;
@@ -75,8 +76,14 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
         || kind == Some(ALL.into())
             && is_free(&draft)
             && draws::percent(&mut draft.stream("draw", CASUALTY, 0), 6);
+    let is_open = kind == Some(ALL.into()) && is_free(&draft);
     let kind = if has_casualty || kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
+    // Sieges and trials expect service at a moderate load, and lifecycles leave their keys alone.
+    let admits_crowd = is_open && (kind.is_none() || kind == Some(DRILL.into()));
     let mut draft = draw_kind(draft, kind)?;
+    if admits_crowd {
+        crowd::draw(&mut draft);
+    }
     if has_casualty {
         casualty::draw(&mut draft);
     }
