@@ -161,6 +161,7 @@ fn choose_kind(draft: &Draft) -> Option<Value> {
         0..30 => Some(LIFECYCLE.into()),
         // A siege overrides the file's clients and needs three replicas.
         30..40 if is_free => Some(SIEGE.into()),
+        _ if is_free && trial::is_pair(draft) => Some(TRIAL.into()),
         _ => None,
     }
 }

@@ -3,9 +3,11 @@
 //! Amid arbitrary faults, a world can only demand correct replies and an eventual recovery. A node that sends all its
 //! data twice passes such a test. A trial therefore has only one difficulty, and expects what the manual promises for
 //! it. The seed draws the cluster, the sizes, the speeds and the victims. Most timings keep their default values.
+//! Some trials combine two difficulties; see [pairs].
 
 mod changes;
 mod loads;
+mod pairs;
 mod setup;
 
 use std::format;
@@ -13,7 +15,7 @@ use std::format;
 use crate::base::rng::Stream;
 use crate::file::Problem;
 use crate::sim::scenario::swarm::draft::Draft;
-use crate::sim::scenario::swarm::draws::pick;
+use crate::sim::scenario::swarm::draws::{percent, pick};
 use crate::sim::scenario::swarm::trial::setup::TrialSetup;
 
 /// The first trial has by far the most cases, so it is listed three times.
@@ -40,6 +42,24 @@ const TRIALS: [fn(&mut Stream) -> TrialSetup; 20] = [
     loads::lost_zone,
 ];
 
+/// The first trial has three distinct cases, so it is listed twice.
+const PAIRS: [fn(&mut Stream) -> TrialSetup; 9] = [
+    pairs::ill_observers,
+    pairs::ill_observers,
+    pairs::reads_alone,
+    pairs::cramped_stand_in,
+    pairs::distant_rivals,
+    pairs::hung_disk,
+    pairs::wrong_clocks,
+    pairs::long_schism,
+    pairs::relayed_stragglers,
+];
+
+/// Returns whether the seed's trial is one of the [pairs].
+pub fn is_pair(draft: &Draft) -> bool {
+    percent(&mut draft.stream("trial", "pair", 0), 15)
+}
+
 /// Draws everything that the file leaves open.
 pub fn draw(draft: &mut Draft) -> Result<(), Problem> {
     if draft.get("cluster", "nodes").is_some()
@@ -54,7 +74,8 @@ pub fn draw(draft: &mut Draft) -> Result<(), Problem> {
         });
     }
     let draws = &mut draft.stream("trial", "kind", 0);
-    let (trial, consistency) = (pick(draws, &TRIALS), pick(draws, &["available", "quorum"]));
+    let trials: &[_] = if is_pair(draft) { &PAIRS } else { &TRIALS };
+    let (trial, consistency) = (pick(draws, trials), pick(draws, &["available", "quorum"]));
     let TrialSetup { nodes, seconds, settings, clients, faults } = trial(draws);
     draft.suggest(&settings);
     draft.suggest(&format!(
@@ -65,4 +86,19 @@ pub fn draw(draft: &mut Draft) -> Result<(), Problem> {
     clients.iter().for_each(|group| draft.push("clients", group));
     faults.lines().for_each(|fault| draft.push("fault", fault));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::scenario::Scenario;
+
+    #[test]
+    fn every_pair_is_a_valid_scenario() {
+        for mut draft in (0..600).map(|seed| Draft::new(seed, toml::Table::new())).filter(is_pair) {
+            draw(&mut draft).expect("an empty file is valid");
+            let text = draft.text();
+            assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
+        }
+    }
 }

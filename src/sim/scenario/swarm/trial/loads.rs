@@ -6,10 +6,7 @@ use std::{format, vec};
 
 use crate::base::rng::Stream;
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
-use crate::sim::scenario::swarm::trial::setup::{TrialSetup, fill, mixed, names, sized};
-
-/// Timings for the trials that would otherwise have to simulate minutes of requests.
-const BRISK: &str = "gossip_every = '100ms', suspect_after = '600ms', request_timeout = '500ms'";
+use crate::sim::scenario::swarm::trial::setup::{BRISK, TrialSetup, fill, mixed, names, sized};
 
 /// On a narrow link, the average hint times out less than once.
 pub fn narrow_handoff(draws: &mut Stream) -> TrialSetup {

@@ -8,6 +8,9 @@ use std::vec::Vec;
 use crate::base::rng::Stream;
 use crate::sim::scenario::swarm::draws::pick;
 
+/// Timings for the trials that would otherwise have to simulate minutes of requests.
+pub const BRISK: &str = "gossip_every = '100ms', suspect_after = '600ms', request_timeout = '500ms'";
+
 /// One trial. The strings are TOML.
 pub struct TrialSetup {
     pub nodes: u64,
