@@ -146,9 +146,13 @@ pub fn begin_after_loss(
 
 /// Takes note of a frame's header. If the header shows that this node is [wrongly alone](Cluster::is_wrongly_alone),
 /// discards the outcome of its sweeps, because its floor would declare every key deleted that only the other members
-/// have. Returns false if the disk is full or hangs, in which case the node must ignore the frame.
+/// have. Returns false if the node must ignore the frame: either the disk is full or hangs, or the node is waiting for
+/// [its own cluster](crate::node::origin).
 pub fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env) -> bool {
     cluster.on_header(from, env.out);
+    if cluster.placement().is_none() && at.origin.excludes(from.node, from.layout, env.now.mono) {
+        return false;
+    }
     if !cluster.is_wrongly_alone(from.layout) {
         return true;
     }

@@ -19,6 +19,7 @@ use crate::node::fact::Fact;
 use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::Message;
+use crate::node::origin::Origin;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::{late_frames, left_out};
@@ -48,6 +49,7 @@ pub struct Mechanisms {
     pub repair: Repair,
     pub expiry: ExpiredKeys,
     pub duplicates: DuplicateCheck,
+    pub origin: Origin,
 }
 
 impl Mechanisms {
@@ -406,6 +408,7 @@ mod tests {
             repair: Repair::new(false, alloc::vec![], Sweep::new(1, bench.now.mono)),
             expiry: ExpiredKeys::default(),
             duplicates: DuplicateCheck::default(),
+            origin: Origin::default(),
         }
     }
 

@@ -45,6 +45,7 @@ pub mod look;
 pub mod mechanisms;
 pub mod message;
 pub mod open;
+pub mod origin;
 pub mod outbox;
 pub mod outlook;
 pub mod pace;

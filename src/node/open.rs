@@ -9,8 +9,8 @@ use crate::disk::DiskError;
 use crate::member::meter::LoadMeter;
 use crate::node::arrivals::Arrivals;
 use crate::node::clocks::PeerClocks;
-use crate::node::cluster::Cluster;
 use crate::node::cluster::notes::Notes;
+use crate::node::cluster::{Cluster, LAYOUT_AWAITED};
 use crate::node::config::{Config, ConfigError};
 use crate::node::context::{OpNumbers, Shared};
 use crate::node::coordinate::Coordinator;
@@ -22,6 +22,7 @@ use crate::node::identity::{self, Identity, IdentityError, IdentityFlaw};
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
+use crate::node::origin::Origin;
 use crate::node::repair::Repair;
 use crate::node::repair::leavers::Leavers;
 use crate::node::repair::recount::Recount;
@@ -70,6 +71,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     let damage = store.engine.suspects(env.disk);
     let duplicates = DuplicateCheck::open(&cluster.view().own_news().card, &mut store, env.disk);
     let mut at = Mechanisms {
+        origin: origin(&identity, &cluster, &completeness, env),
         replica: Replica::new(store, numbering, completeness),
         coordinator: Coordinator::default(),
         hints,
@@ -104,6 +106,14 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     at.replica.completeness.restore_floor(&mut at.replica.store, ctx);
     at.replica.store.engine.log_kept_keys(env.disk);
     Ok((shared, cluster, at))
+}
+
+/// Returns the cluster to wait for if the node has lost its layouts.
+fn origin(identity: &Identity, cluster: &Cluster, completeness: &Completeness, env: &Env) -> Origin {
+    let received = completeness.whole().filter(|it| it.version > 0 && cluster.placement().is_none());
+    let Some(received) = received else { return Origin::default() };
+    let known = cluster.view().members().into_iter().map(|(card, _)| card.node);
+    Origin::new(received, known.filter(|&node| node != identity.node), env.now.mono + LAYOUT_AWAITED)
 }
 
 fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenError> {

@@ -72,7 +72,7 @@ const WATCHERS: usize = 2;
 const PATIENCE: u32 = 5;
 /// How long a member that has lost its layout file waits for the other members before it may found a cluster. When a
 /// second cluster yields, its data counts as new writes, which would double counters and resurrect deleted keys.
-const LAYOUT_AWAITED: Duration = Duration::from_secs(3600);
+pub const LAYOUT_AWAITED: Duration = Duration::from_secs(3600);
 /// A node that [cannot end a change](Cluster::awaits_silent_node) requests the layouts after one in this many gossip
 /// messages.
 const ASK_ONE_IN: u64 = 16;
