@@ -124,6 +124,14 @@ impl PeerClocks {
             || now.wall.0.saturating_sub(self.median(now).0) > HARMFUL_LEAD.max(config.clock_skew_max).0
     }
 
+    /// Returns whether the clock of `peer` is known to be so far ahead that the peer may refuse to delete expired keys.
+    /// Half the harmful lead is enough, because the peer judges by a median of its own.
+    pub fn is_peer_ahead(&self, peer: NodeId, config: &Config, now: Now) -> bool {
+        let lead = |reply: &TimeReply| reply.closest(now).0.saturating_sub(self.median(now).0);
+        let limit = HARMFUL_LEAD.max(config.clock_skew_max).divided(2);
+        self.replies.iter().any(|reply| reply.from == peer && lead(reply) > limit.0)
+    }
+
     fn has_enough(&self, view: &ClusterView) -> bool {
         self.compared_for >= CONFIRMED_AFTER
             || self.replies.len() >= PEERS_MAX.min(view.count().saturating_sub(1)).max(1)
@@ -175,6 +183,16 @@ mod tests {
         assert_eq!([median(&[100, 500]), median(&[100]), median(&[900])], [510, 112, 510]);
         assert_eq!(median(&[1, 1, 1, 1, 1, 500, 500, 500]), 510, "only the latest replies should count");
         assert_eq!(told(&[100, 100], 7).median(at(22, 510)), at(22, 510).wall, "another run asked");
+    }
+
+    #[test]
+    fn a_peer_is_ahead_only_if_it_leads_the_median() {
+        let config = Bench::new(3).shared.config;
+        let is_ahead = |times: [u64; 2]| told(&times, 1).is_peer_ahead(NodeId(2), &config, at(12, 500));
+        assert_eq!(
+            [[560, 500], [510, 500], [500, 560], [560, 560]].map(is_ahead),
+            [true, false, false, false]
+        );
     }
 
     #[test]

@@ -307,7 +307,9 @@ fn usual_time(key: &Bytes, ctx: &Context) -> Duration {
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
 fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
-    let rank = replicas.iter().filter(|&&node| ctx.responds(node)).position(|&node| node == ctx.me());
+    // Turns only save work, so it is safe to pass over a replica that turns out to trust its clock.
+    let can_delete = |node| ctx.responds(node) && !ctx.clocks.is_peer_ahead(node, ctx.config, ctx.now);
+    let rank = replicas.iter().filter(|&&node| can_delete(node)).position(|&node| node == ctx.me());
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }
 
