@@ -18,7 +18,7 @@ use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
-use crate::node::message::Message;
+use crate::node::message::{Message, NO_REPLY};
 use crate::node::origin::Origin;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
@@ -66,6 +66,9 @@ impl Mechanisms {
             return;
         }
         observe(sender, &message, ctx);
+        if self.undoes_query(&message) {
+            return;
+        }
         let (sweep, store) = (&mut self.repair.sweep, &mut self.replica.store);
         if let Some(message) = left_out::screen(from, message, sweep.promised(), store, ctx)
             && late_frames::admits(from, &message, sweep, store, ctx)
@@ -77,6 +80,16 @@ impl Mechanisms {
     /// Returns whether this node is partway through [yielding](Mechanisms::dissolve) to another cluster.
     fn is_suspended(&self, ctx: &Context) -> bool {
         Some(ctx.now.mono) < self.coordinator.suspended_until
+    }
+
+    /// Returns whether `message` is a repair that would remove a swept key while a write is querying its replicas. The
+    /// answers are collected in the store, and unless this node's floor takes their place, the write would not cover
+    /// them. A repair may be lost anyway, so it is safe to ignore.
+    fn undoes_query(&self, message: &Message) -> bool {
+        let Message::Store { op: NO_REPLY, key, siblings, .. } = message else { return false };
+        siblings.is_empty()
+            && self.replica.store.floor_of(key) < siblings.clock().floor()
+            && self.coordinator.writes.is_querying(key)
     }
 
     fn dispatch(&mut self, sender: Sender, message: Message, ctx: &mut Context) {

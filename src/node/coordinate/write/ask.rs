@@ -279,6 +279,11 @@ impl Questions {
         self.0.contains_key(&op)
     }
 
+    /// Returns whether a write to `key` is waiting for answers.
+    pub fn is_about(&self, key: &[u8]) -> bool {
+        self.0.values().any(|question| !question.is_parked && question.request.key[..] == *key)
+    }
+
     /// Merges the data or hints from a node. Once enough answers have arrived, returns the write.
     pub fn on_fetched(
         &mut self,

@@ -681,6 +681,11 @@ impl Writes {
         self.open.get(&op).map(|write| Errand::Write(write.leader())).or_else(|| self.questions.errand(op))
     }
 
+    /// Returns whether a write is querying the other replicas of `key`.
+    pub fn is_querying(&self, key: &[u8]) -> bool {
+        self.questions.is_about(key)
+    }
+
     pub fn len(&self) -> usize {
         self.open.len() + self.questions.len()
     }
