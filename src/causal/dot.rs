@@ -131,6 +131,12 @@ impl Dot {
         self.counter & RENUMBERED == 0
     }
 
+    /// Returns whether the actor may soon run out of counters. No node opens the very last series, so only a forged
+    /// context takes an actor there.
+    pub fn is_exhausted(self) -> bool {
+        self.series() > SERIES_MAX + SERIES_BEYOND_SWEEPS
+    }
+
     /// Returns the dot under which another cluster [takes over](crate::causal::renumber) this write. The new dot's
     /// actor is both a guest and a spare, so no node ever writes as that actor.
     pub fn renumbered(self) -> Dot {

@@ -459,10 +459,11 @@ fn is_beyond_sweeps(known: &Clock, actor: Actor) -> bool {
     Dot { actor, counter: known.highest(actor) }.series() > SERIES_MAX
 }
 
-/// Returns the actor of `life` that a key's next write should continue with.
+/// Returns the actor of `life` that a key's next write should continue with. An exhausted actor would block the key.
 fn last_used(life: Actor, known: &Clock, counting: &[Actor]) -> Option<Actor> {
-    let counted = || counting.iter().copied().filter(|actor| actor.shares_life(life)).max();
-    known.of_life(life).max().or_else(counted)
+    let has_room = |&actor: &Actor| !Dot { actor, counter: known.highest(actor) }.is_exhausted();
+    let counted = || counting.iter().copied().filter(|actor| actor.shares_life(life)).filter(has_room).max();
+    known.of_life(life).filter(has_room).max().or_else(counted)
 }
 
 #[cfg(test)]
@@ -606,6 +607,20 @@ mod tests {
             None,
             "a further loss should require another query"
         );
+    }
+
+    #[test]
+    fn a_spare_actor_that_a_forged_context_has_exhausted_is_replaced_once() {
+        let mut numbering = start(&Bench::new(3).shared.identity, 2);
+        numbering.crashed();
+        let forged = numbering.life().spare().for_key(u64::MAX);
+        let mut clock = Clock::of_run(Dot { actor: forged, counter: u64::MAX - (1 << 16) }, 1);
+        REPLICAS.into_iter().for_each(|node| numbering.confirm(node));
+        for _ in 0..2 {
+            let spare = numbering.actor(&clock, &[forged], Certainty::Alone, &REPLICAS).expect("no query");
+            write(&numbering, &mut clock, spare);
+            assert!(clock.is_valid() && clock.len() == 2, "{clock}");
+        }
     }
 
     /// The node may have dropped its own most recent writes.
