@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use tracing::warn;
 
+use crate::real::redis::process;
+
 /// An account with at most this many bytes is neither counted nor evicted, so ordinary requests take no shared lock.
 pub const SMALL: usize = 256 << 10;
 /// The last reply on an evicted connection. Its code is not `OVERLOADED`, which promises that nothing was applied.
@@ -34,6 +36,12 @@ struct Ledger {
 }
 
 impl Budget {
+    /// Returns an eighth of the available memory, but at least enough for the largest reply. A fixed default would
+    /// close healthy connections on a machine that has plenty of room for them.
+    pub fn default_max() -> usize {
+        (process::allowed_bytes().unwrap_or(0) / 8).clamp(256 << 20, u32::MAX.into()) as usize
+    }
+
     pub fn new(max: usize) -> Arc<Budget> {
         Arc::new(Budget { max, ledger: Mutex::default() })
     }

@@ -2,6 +2,7 @@
 //! systems without `/proc`.
 
 use std::format;
+use std::path::Path;
 use std::string::String;
 
 /// The number of clock ticks per second in `/proc/self/stat`. The value is the same on all common architectures.
@@ -15,6 +16,25 @@ pub fn memory() -> String {
 /// Returns the size of the process's resident memory, in bytes.
 pub fn resident_bytes() -> Option<u64> {
     bytes_in(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS")
+}
+
+/// Returns the memory that the process may use, in bytes: that of the machine, unless a control group allows less.
+pub fn allowed_bytes() -> Option<u64> {
+    allowed_by(|path| std::fs::read_to_string(path).ok())
+}
+
+fn allowed_by(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let groups = read("/proc/self/cgroup".as_ref()).unwrap_or_default();
+    let versions = [
+        ("0::/", "/sys/fs/cgroup", "memory.max"),
+        (":memory:/", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ];
+    let files = versions.into_iter().flat_map(|(marker, root, file)| {
+        let group = groups.lines().find_map(|line| Some(line.split_once(marker)?.1)).unwrap_or_default();
+        Path::new(group).ancestors().map(move |group| Path::new(root).join(group).join(file))
+    });
+    let machine = read("/proc/meminfo".as_ref()).and_then(|info| bytes_in(&info, "MemTotal"));
+    files.filter_map(|file| read(&file)?.trim().parse().ok()).chain(machine).min()
 }
 
 /// Returns the `INFO` lines for the process's CPU time.
@@ -58,6 +78,23 @@ fn human(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lowest_memory_limit_applies() {
+        let allowed = |group: &str| {
+            let files = [
+                ("/proc/self/cgroup", group),
+                ("/proc/meminfo", "MemTotal:  8 kB\n"),
+                ("/sys/fs/cgroup/slice/node/memory.max", "max\n"),
+                ("/sys/fs/cgroup/slice/memory.max", "5000\n"),
+                ("/sys/fs/cgroup/memory/old/memory.limit_in_bytes", "3000\n"),
+            ];
+            allowed_by(|path| files.iter().find(|file| path == file.0).map(|file| file.1.into()))
+        };
+        let groups = ["0::/", "0::/slice/node", "3:cpu:/\n4:memory:/old"];
+        assert_eq!(groups.map(allowed), [8192, 5000, 3000].map(Some));
+        assert_eq!(allowed_by(|_| None), None);
+    }
 
     #[test]
     fn the_info_lines_match_the_redis_format() {

@@ -53,7 +53,7 @@ pub struct Server {
 pub struct Settings {
     /// The maximum number of concurrent connections.
     pub clients_max: usize,
-    /// The limit of the [`Budget`], in bytes. The default has room for the largest reply or the longest pipeline.
+    /// The limit of the [`Budget`], in bytes.
     pub clients_bytes_max: usize,
     pub transactions: Transactions,
     /// Whether writes are synced to disk before they are acknowledged.
@@ -64,7 +64,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             clients_max: 1024,
-            clients_bytes_max: 256 << 20,
+            clients_bytes_max: Budget::default_max(),
             transactions: Transactions::default(),
             syncs: true,
         }
