@@ -1,6 +1,7 @@
 //! Layer 4: reads TOML files (scenarios and node configurations) and reports the position of each error.
 
 mod item;
+mod sorted;
 
 use core::ops::Range;
 use std::format;
@@ -106,6 +107,13 @@ fn split_expected(message: &str) -> (String, Option<String>) {
         other => other.strip_prefix("one of ").unwrap_or(other),
     };
     (wrong.into(), Some(expected.to_string()))
+}
+
+/// Builds a table. `collect` would compile another copy of the standard sort for each type of iterator.
+pub fn table_of(entries: impl IntoIterator<Item = (String, toml::Value)>) -> toml::Table {
+    let mut table = toml::Table::new();
+    table.extend(entries);
+    table
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use crate::base::checksum::state_hash;
+use crate::base::sorted::OrderBy;
 
 /// A hash map that does not support iteration.
 #[derive(Clone)]
@@ -82,10 +83,10 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Map<K, V> {
     }
 }
 
-/// This function is not generic, because each instantiation of the sort is slow to compile.
+/// This function is not generic, so it is compiled only once.
 fn print_sorted(entries: Vec<(&dyn fmt::Debug, &dyn fmt::Debug)>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut entries: Vec<_> = entries.into_iter().map(|entry| (format!("{:?}", entry.0), entry)).collect();
-    entries.sort_by(|one, other| one.0.cmp(&other.0));
+    entries.order_by(|one, other| one.0.cmp(&other.0));
     f.debug_map().entries(entries.into_iter().map(|(_, entry)| entry)).finish()
 }
 

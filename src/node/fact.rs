@@ -23,7 +23,7 @@ macro_rules! facts {
             /// Describes the event.
             pub const fn about(self) -> &'static str {
                 match self {
-                    $(Fact::$variant => concat!($($doc),+).trim_ascii(),)+
+                    $(Fact::$variant => const { concat!($($doc),+).trim_ascii() },)+
                 }
             }
         }

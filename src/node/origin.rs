@@ -4,9 +4,8 @@
 //! the node's data would later be [handed over](crate::node::dissolve) as new writes, which doubles counters and
 //! resurrects deleted keys. The record of the node's last transfer still names the cluster that the data came from.
 
-use alloc::collections::BTreeSet;
-
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
 use crate::ring::layout::LayoutId;
 
@@ -15,7 +14,7 @@ use crate::ring::layout::LayoutId;
 pub struct Origin {
     founding: u32,
     /// The peers from the previous run that may still have that cluster's layouts.
-    awaited: BTreeSet<NodeId>,
+    awaited: SortedSet<NodeId>,
     /// The end of the wait, because those peers may be gone for good.
     until: Instant,
 }

@@ -42,8 +42,8 @@ const CORE_BANS: &[(&str, &str)] = &[
     ("OnceCell", "&mut"),
     ("Mutex", "&mut"),
     ("Atomic", "&mut"),
-    ("HashMap", "BTreeMap, or base::map::Map where order cannot matter"),
-    ("HashSet", "BTreeSet"),
+    ("HashMap", "SortedMap, or base::map::Map where order cannot matter"),
+    ("HashSet", "SortedSet"),
     ("std", "core and alloc"),
     ("unsafe", "safe code"),
     ("println", "a Fact"),
@@ -179,6 +179,30 @@ fn the_core_is_pure() {
             if line.contains("cfg(feature") {
                 found("cfg(feature)", "one core for all drivers");
             }
+        }
+    }
+    finish(findings);
+}
+
+/// Each use of these generates a large amount of code, and the simulator is rebuilt often.
+#[test]
+fn the_simulator_avoids_what_is_slow_to_compile() {
+    let slow = ["BTreeMap", "BTreeSet", "sort_by", "sort_by_key"];
+    // The hints may number millions, and the others need the standard types for bincode or for the JSON Schema.
+    let exempt =
+        ["src/base/sorted/order.rs", "src/repair/hint.rs", "src/member/notices.rs", "src/sim/scenario"];
+    let mut findings = Vec::new();
+    for source in sources() {
+        let path = &source.path;
+        if source.room == "real" || path.ends_with("tests.rs") || exempt.iter().any(|it| path.starts_with(it))
+        {
+            continue;
+        }
+        for (index, line) in source.code.lines().enumerate().take(tests_begin(&source.code)) {
+            let found = words(line).filter(|word| slow.contains(word));
+            findings.extend(
+                found.map(|word| format!("{}:{}: no {word}; use base::sorted", path.display(), index + 1)),
+            );
         }
     }
     finish(findings);

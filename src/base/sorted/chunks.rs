@@ -52,7 +52,10 @@ impl<T> Chunks<T> {
 
     /// Returns the position of the first item for which `is_before` is false, or the end if there is none.
     pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> ChunkIndex {
-        let chunk = self.earlier.partition_point(|chunk| is_before(&chunk[chunk.len() - 1]));
+        let chunk = match self.earlier.len() {
+            0 => 0,
+            chunks => bisect(chunks, &|chunk| self.earlier[chunk].last().is_some_and(&is_before)),
+        };
         (chunk, self.chunk(chunk).partition_point(is_before))
     }
 
@@ -130,6 +133,18 @@ impl<T> Chunks<T> {
         let (front, middle) = (&self.earlier[from.0][from.1..], &self.earlier[from.0 + 1..to.0]);
         ChunkWalk { front: front.iter(), middle: middle.iter(), back: back.iter() }
     }
+}
+
+/// Returns the first index below `end` for which `is_before` is false, or else `end`. Few types ever have several
+/// chunks, so all of them share this search.
+#[inline(never)]
+fn bisect(mut end: usize, is_before: &dyn Fn(usize) -> bool) -> usize {
+    let mut start = 0;
+    while start < end {
+        let middle = start.midpoint(end);
+        (start, end) = if is_before(middle) { (middle + 1, end) } else { (start, middle) };
+    }
+    start
 }
 
 pub type Borrowed<'a, T> = ChunkWalk<slice::Iter<'a, Vec<T>>, slice::Iter<'a, T>>;

@@ -5,7 +5,6 @@
 //! lower a figure as to raise it, though. The comparison therefore counts, for each figure, the runs in which it has
 //! risen and those in which it has fallen (a sign test), and reports a figure only if one direction clearly prevails.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::string::String;
 use std::vec::Vec;
@@ -15,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::load;
 use super::record::Record;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::scenario::verdict::Verdict;
 
 /// A figure has risen or fallen in a run only if one value exceeds the other by this percentage.
@@ -24,7 +24,7 @@ const STEP_PERCENT: u128 = 5;
 const DEVIATIONS: usize = 4;
 
 /// Each figure's value in each run of a sweep.
-type Columns = BTreeMap<String, Vec<u64>>;
+type Columns = SortedMap<String, Vec<u64>>;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Profile {
@@ -45,8 +45,9 @@ struct Shift<'a> {
 impl Profile {
     pub fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Profile {
         let records: Vec<&Record> = records.collect();
-        let columns = |figures: fn(&Record) -> &BTreeMap<String, u64>| {
-            let names: BTreeSet<&String> = records.iter().flat_map(|record| figures(record).keys()).collect();
+        let columns = |figures: fn(&Record) -> &SortedMap<String, u64>| {
+            let names: SortedSet<&String> =
+                records.iter().flat_map(|record| figures(record).keys()).collect();
             let column =
                 |name| records.iter().map(|it| figures(it).get(name).copied().unwrap_or(0)).collect();
             names.into_iter().map(|name| (name.clone(), column(name))).collect()
@@ -72,7 +73,7 @@ fn shifts<'a>(before: &'a Columns, now: &'a Columns) -> Vec<Shift<'a>> {
         let is_clear = rises != falls && rises.abs_diff(falls).pow(2) >= DEVIATIONS.pow(2) * (rises + falls);
         is_clear.then_some(Shift { name, rises, falls })
     };
-    before.keys().chain(now.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(shift).collect()
+    before.keys().chain(now.keys()).collect::<SortedSet<_>>().into_iter().filter_map(shift).collect()
 }
 
 fn tell(title: &str, shifts: &[Shift]) {

@@ -4,7 +4,6 @@
 //! seeds and compares the resulting coverage with a checked-in baseline. The comparison fails if a fact or pair that is
 //! common in the baseline no longer occurs at all.
 
-use std::collections::BTreeMap;
 use std::eprintln;
 use std::format;
 use std::path::Path;
@@ -15,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::load;
 use super::record::Record;
+use crate::base::sorted::SortedMap;
 use crate::node::fact::Fact;
 use crate::sim::world::fault::FaultKind;
 
@@ -28,9 +28,9 @@ const TOLD: usize = 20;
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Coverage {
     runs: u64,
-    facts: BTreeMap<String, u64>,
+    facts: SortedMap<String, u64>,
     /// The number of runs in which each pair occurred, keyed by fault kind and then by fact.
-    pairs: BTreeMap<String, BTreeMap<String, u64>>,
+    pairs: SortedMap<String, SortedMap<String, u64>>,
 }
 
 impl Coverage {
@@ -54,7 +54,7 @@ impl Coverage {
     }
 
     /// Returns, for each kind of fault, the facts that never coincided with it.
-    pub fn pairs_missed(&self) -> BTreeMap<&'static str, Vec<&'static str>> {
+    pub fn pairs_missed(&self) -> SortedMap<&'static str, Vec<&'static str>> {
         let missed = |kind: FaultKind| {
             let met = self.pairs.get(kind.name());
             let is_missed = |name: &&str| met.is_none_or(|met| !met.contains_key(*name));
@@ -68,14 +68,14 @@ impl Coverage {
         if self.pairs.is_empty() {
             return Vec::new();
         }
-        let reached: usize = self.pairs.values().map(BTreeMap::len).sum();
+        let reached: usize = self.pairs.values().map(SortedMap::len).sum();
         let all = Fact::ALL.len() * FaultKind::DRAWN.len();
         Vec::from([format!("{reached} of {all} reached; use --json to list the rest")])
     }
 
     /// Returns the facts and pairs that are common in `self` but do not occur at all in `now`.
     fn lost(&self, now: &Coverage) -> Vec<String> {
-        let common = |counts: &BTreeMap<String, u64>| {
+        let common = |counts: &SortedMap<String, u64>| {
             counts
                 .iter()
                 .filter(|(_, count)| **count >= COMMON)
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     fn coverage(count: u64) -> Coverage {
-        let facts = BTreeMap::from([(String::from("member_down"), count)]);
-        Coverage { runs: 100, pairs: BTreeMap::from([(String::from("crash"), facts.clone())]), facts }
+        let facts = SortedMap::from([(String::from("member_down"), count)]);
+        Coverage { runs: 100, pairs: SortedMap::from([(String::from("crash"), facts.clone())]), facts }
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! `kvsim merge`: combines the results from all shards of a sweep.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::string::String;
 use std::vec::Vec;
 use std::{eprintln, format};
@@ -10,12 +8,13 @@ use super::ci;
 use super::ledger::{self, Head, Line};
 use super::summary::Summary;
 use super::typed::Merge;
+use crate::base::sorted::SortedMap;
 use crate::cli::BAD_INPUT;
 use crate::sim::scenario::verdict::Verdict;
 
 pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
     let mut first: Option<Head> = None;
-    let mut runs: BTreeMap<(String, u64), Line> = BTreeMap::new();
+    let mut runs: SortedMap<(String, u64), Line> = SortedMap::new();
     for path in &typed.files {
         let (head, lines, _) = ledger::read(path)?;
         let first = first.get_or_insert_with(|| head.clone());
@@ -58,14 +57,14 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
 }
 
 /// Adds a run. If two files contain different results for the same run, the run's verdict becomes `nondeterminism`.
-fn add(runs: &mut BTreeMap<(String, u64), Line>, line: Line) {
-    match runs.entry((line.record.scenario.clone(), line.record.seed)) {
-        Entry::Vacant(vacant) => drop(vacant.insert(line)),
-        Entry::Occupied(mut occupied) if occupied.get().record != line.record => {
-            let record = &mut occupied.get_mut().record;
+fn add(runs: &mut SortedMap<(String, u64), Line>, line: Line) {
+    let run = (line.record.scenario.clone(), line.record.seed);
+    match runs.get_mut(&run) {
+        None => drop(runs.insert(run, line)),
+        Some(Line { record, .. }) if *record != line.record => {
             record.verdict = Verdict::Nondeterminism;
             record.reason = "NONDETERMINISM: two shards got different results for this seed".into();
         }
-        Entry::Occupied(_) => {}
+        Some(_) => {}
     }
 }

@@ -1,12 +1,13 @@
 //! Runs independent tasks on several threads.
 
 use std::boxed::Box;
-use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::vec::Vec;
 use std::{panic, thread};
+
+use crate::base::sorted::SortedMap;
 
 /// Returns the number of threads to use. The default is one per core.
 pub(super) fn jobs(given: Option<u16>) -> usize {
@@ -16,7 +17,7 @@ pub(super) fn jobs(given: Option<u16>) -> usize {
 /// Calls `work` once for each number below `count`, and returns the results in order.
 pub(super) fn map<T: Send>(count: usize, jobs: usize, work: &(dyn Fn(usize) -> T + Sync)) -> Vec<T> {
     let next = AtomicUsize::new(0);
-    let results = Mutex::new(BTreeMap::new());
+    let results = Mutex::new(SortedMap::new());
     let run = || {
         loop {
             let place = next.fetch_add(1, Ordering::Relaxed);

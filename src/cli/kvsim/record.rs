@@ -1,6 +1,5 @@
 //! [`Record`]: the result of one run, with everything that summaries, comparisons and replays need.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -8,6 +7,7 @@ use std::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::load::Loaded;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::report::stats::{self, Classes};
@@ -37,12 +37,12 @@ pub(super) struct Record {
     /// The facts that occurred.
     pub facts: Vec<String>,
     /// How often each of these facts occurred.
-    pub counts: BTreeMap<String, u64>,
+    pub counts: SortedMap<String, u64>,
     /// The figures for which less is better. Latencies are in microseconds, and the recovery time is in milliseconds.
-    pub costs: BTreeMap<String, u64>,
+    pub costs: SortedMap<String, u64>,
     /// For each kind of fault, the facts that occurred during or shortly after a fault of that kind.
-    pub met: BTreeMap<String, Vec<String>>,
-    pub faults: BTreeMap<String, Fault>,
+    pub met: SortedMap<String, Vec<String>>,
+    pub faults: SortedMap<String, Fault>,
     pub replay: String,
 }
 
@@ -95,8 +95,8 @@ impl Record {
     }
 }
 
-fn met(world: &World) -> BTreeMap<String, Vec<String>> {
-    let mut met: BTreeMap<String, Vec<String>> = BTreeMap::new();
+fn met(world: &World) -> SortedMap<String, Vec<String>> {
+    let mut met: SortedMap<String, Vec<String>> = SortedMap::new();
     for (fact, kind) in world.pairs() {
         met.entry(kind.to_string()).or_default().push(fact.name().into());
     }
@@ -123,11 +123,11 @@ mod by_name {
 }
 
 /// Returns the figures of a run for which less is better. Those that are zero are omitted.
-fn costs(Ended { world, judge, .. }: &Ended) -> BTreeMap<String, u64> {
+fn costs(Ended { world, judge, .. }: &Ended) -> SortedMap<String, u64> {
     let history = world.history();
     let failed = |class| history.iter().filter(|operation| operation.class() == class).count() as u64;
     let disks = |figure: fn(&Cost) -> u64| world.hosts().iter().map(|host| figure(&host.spent)).sum();
-    let mut costs: BTreeMap<String, u64> = [
+    let mut costs: SortedMap<String, u64> = [
         ("rejected operations", failed(Class::Rejected)),
         ("unknown outcomes", failed(Class::Unknown)),
         ("recovery time", world.now().since(Instant::ZERO + world.scenario().duration).as_millis()),

@@ -4,7 +4,6 @@
 //! Almost every change to the core affects a run's hashes and counts, so such differences are reported but tolerated.
 //! A replay does fail if a check fails that passed in the recorded run.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +15,7 @@ use super::load::{self, Loaded};
 use super::parallel::jobs;
 use super::record::{Ops, Record};
 use super::typed::Replay;
-use crate::base::sorted::OrderBy;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::sim::drive::run;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
@@ -69,7 +68,7 @@ fn replay_all(regressions: &[(Loaded, Regression)], json: bool) -> usize {
             scope.spawn(|| work(sender));
         }
         drop(sender);
-        let mut finished = BTreeMap::new();
+        let mut finished = SortedMap::new();
         let mut printed = 0;
         for (place, replayed) in results {
             failed += usize::from(!replayed.as_expected);

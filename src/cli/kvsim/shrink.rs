@@ -1,6 +1,5 @@
 //! `kvsim shrink`: finds the smallest run that fails in the same way as a given run, and saves it as a regression.
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
@@ -20,6 +19,7 @@ use super::record::Record;
 use super::save;
 use super::terminal;
 use super::typed::{Effort, Shrink};
+use crate::base::sorted::SortedMap;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::report::{failure, story, wrap};
 use crate::sim::scenario::Scenario;
@@ -75,7 +75,7 @@ pub(super) struct Shrunk {
     /// Whether the search found no smaller run, so that the saved file is the original scenario.
     pub original: bool,
     /// Other failures encountered during the search, with their counts.
-    met: BTreeMap<String, u64>,
+    met: SortedMap<String, u64>,
     pub saved: PathBuf,
     /// What is known about the size of the saved run, in words.
     pub certificate: String,
@@ -242,7 +242,7 @@ fn first_success(
     is_late: &(dyn Fn() -> bool + Sync),
 ) -> Option<Vec<Tried>> {
     let (next, end) = (AtomicUsize::new(0), AtomicUsize::new(count));
-    let results = Mutex::new(BTreeMap::new());
+    let results = Mutex::new(SortedMap::new());
     let work = || {
         while !is_late() {
             let place = next.fetch_add(1, Ordering::Relaxed);

@@ -1,6 +1,5 @@
 //! The summary of a sweep, or of its merged shards.
 
-use std::collections::BTreeMap;
 use std::string::{String, ToString};
 use std::vec::Vec;
 use std::{format, vec};
@@ -13,7 +12,7 @@ use super::coverage::Coverage;
 use super::ledger::{Head, Line, Source};
 use super::record::{Fault, Record};
 use crate::base::checksum::mix;
-use crate::base::sorted::OrderBy;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::Duration;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
@@ -37,14 +36,14 @@ struct Object<'a> {
     /// The number of finished runs.
     seeds: u64,
     planned: u64,
-    verdicts: BTreeMap<&'static str, u64>,
+    verdicts: SortedMap<&'static str, u64>,
     /// A hash of all trace hashes, in run order.
     trace_hash: String,
     events: u64,
     scenarios: Vec<Part<'a>>,
     facts_never_reached: Vec<&'static str>,
     /// For each kind of fault, the facts that never occurred during or shortly after a fault of that kind.
-    pairs_never_reached: BTreeMap<&'static str, Vec<&'static str>>,
+    pairs_never_reached: SortedMap<&'static str, Vec<&'static str>>,
     runs: Vec<&'a Record>,
 }
 
@@ -54,9 +53,9 @@ struct Part<'a> {
     scenario: &'a str,
     path: &'a str,
     seeds: u64,
-    verdicts: BTreeMap<&'static str, u64>,
+    verdicts: SortedMap<&'static str, u64>,
     events: u64,
-    faults: BTreeMap<&'a str, Fault>,
+    faults: SortedMap<&'a str, Fault>,
     /// The kinds of fault that had no effect in any run.
     faults_never_effective: Vec<&'a str>,
 }
@@ -117,7 +116,7 @@ impl Summary {
 
     fn part<'a>(&'a self, source: &'a Source) -> Part<'a> {
         let records = || self.of(source).map(|line| &line.record);
-        let mut faults: BTreeMap<&str, Fault> = BTreeMap::new();
+        let mut faults: SortedMap<&str, Fault> = SortedMap::new();
         for (kind, count) in records().flat_map(|record| &record.faults) {
             let sum = faults.entry(kind).or_default();
             sum.attempted += count.attempted;
@@ -185,8 +184,8 @@ fn told(record: &Record) -> String {
     format!("seed {}: {}\n    {}", record.seed, record.reason, record.replay)
 }
 
-fn verdicts<'a>(records: impl Iterator<Item = &'a Record>) -> BTreeMap<&'static str, u64> {
-    let mut verdicts = BTreeMap::new();
+fn verdicts<'a>(records: impl Iterator<Item = &'a Record>) -> SortedMap<&'static str, u64> {
+    let mut verdicts = SortedMap::new();
     for record in records {
         *verdicts.entry(record.verdict.name()).or_insert(0) += 1;
     }
@@ -203,7 +202,7 @@ fn table(object: &Object) -> String {
     let mut table = Table::new();
     let header = ["scenario", "runs", "events"].into_iter().chain(occurred.iter().copied());
     table.load_style(presets::NOTHING).set_header(header);
-    let row = |name: &str, seeds: u64, events: u64, verdicts: &BTreeMap<&'static str, u64>| {
+    let row = |name: &str, seeds: u64, events: u64, verdicts: &SortedMap<&'static str, u64>| {
         let counts = occurred.iter().map(|verdict| verdicts.get(verdict).map_or("-".into(), u64::to_string));
         vec![name.to_string(), seeds.to_string(), events.to_string()]
             .into_iter()

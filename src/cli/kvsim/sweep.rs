@@ -1,7 +1,6 @@
 //! `kvsim sweep`: runs scenarios with many seeds, using all cores. Runs are independent, so the thread count affects
 //! only how long the sweep takes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::string::String;
@@ -20,6 +19,7 @@ use super::record::Record;
 use super::summary::Summary;
 use super::typed::Seeds;
 use super::{ci, compare, coverage, save};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::drive::run;
 use crate::sim::scenario::swarm::variation;
 use crate::sim::scenario::verdict::Verdict;
@@ -74,7 +74,7 @@ pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8
 }
 
 fn load_all(paths: &[PathBuf], varies: bool) -> Result<Vec<Loaded>, String> {
-    let (mut scenarios, mut skipped) = (Vec::new(), BTreeMap::<_, usize>::new());
+    let (mut scenarios, mut skipped) = (Vec::new(), SortedMap::<_, usize>::new());
     for path in paths {
         let loaded = load::scenario(path)?.varied_if(varies);
         match variation::objection(&loaded.scenario, loaded.regression.as_ref()).filter(|_| varies) {
@@ -149,7 +149,7 @@ fn run_all(
     scenarios: &[Loaded],
     (ledger, lines): (Ledger, Vec<Line>),
 ) -> Result<Vec<Line>, String> {
-    let done: BTreeSet<(String, u64)> =
+    let done: SortedSet<(String, u64)> =
         lines.iter().map(|line| (line.record.scenario.clone(), line.record.seed)).collect();
     let failures = lines.iter().filter(|line| !line.record.passed()).count() as u64;
     let bar = progress_bar(plan.runs(), lines.len() as u64);
@@ -216,7 +216,7 @@ fn progress_bar(runs: u64, done: u64) -> ProgressBar {
 /// Saves only the first failure for each combination of scenario and verdict, because a thousand runs may fail for the
 /// same reason.
 fn save_first_of_each_kind(summary: &Summary, scenarios: &[Loaded]) {
-    let mut saved = BTreeSet::new();
+    let mut saved = SortedSet::new();
     for record in summary.failures() {
         let loaded = scenarios.iter().find(|loaded| format!("{}", loaded.path.display()) == record.scenario);
         if let Some(loaded) = loaded.filter(|_| saved.insert((&record.scenario, record.verdict))) {

@@ -1,6 +1,5 @@
 //! The machine-readable report: a single JSON object. Fields may be added but never renamed or removed.
 
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
@@ -11,6 +10,7 @@ use super::Setting;
 use super::failure::Summary;
 use super::partition::Partition;
 use super::stats::{self, Classes};
+use crate::base::sorted::SortedMap;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{self, Finding};
 use crate::sim::judge::history;
@@ -34,9 +34,9 @@ struct Object<'a, S> {
     wall_ns: u64,
     nodes: u64,
     ops: Ops,
-    latency_ns: BTreeMap<&'static str, Percentiles>,
+    latency_ns: SortedMap<&'static str, Percentiles>,
     /// The results for each kind of operation.
-    kinds: BTreeMap<&'static str, OfKind>,
+    kinds: SortedMap<&'static str, OfKind>,
     /// The reasons why operations failed, with their counts, most frequent first.
     failures: Vec<Failure>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ struct Object<'a, S> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     aimed: Vec<Aimed>,
     drawn: Vec<Drawn<'a>>,
-    facts: BTreeMap<&'static str, u64>,
+    facts: SortedMap<&'static str, u64>,
     checks: Vec<Check<'a>>,
     replay: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,7 +97,7 @@ struct Staleness {
 }
 
 /// Percentile values, keyed by name.
-type Percentiles = BTreeMap<&'static str, u64>;
+type Percentiles = SortedMap<&'static str, u64>;
 
 #[derive(Serialize)]
 struct Fault {

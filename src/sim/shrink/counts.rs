@@ -6,6 +6,7 @@
 use toml::{Table, Value};
 
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::expect;
 use crate::sim::judge::figures::{Counted, Figures};
@@ -62,13 +63,13 @@ fn slowdown(ended: &Ended) -> Option<Value> {
 }
 
 fn entry(Counted { max, except }: Counted, unit: fn(u64) -> Value) -> Value {
-    let mut table = Table::from_iter([("max".into(), unit(max))]);
+    let mut table = table_of([("max".into(), unit(max))]);
     table.extend((except > 0).then(|| ("except".into(), draws::number(except))));
     table.into()
 }
 
 fn under(key: &str, value: Value) -> Value {
-    Table::from_iter([(key.into(), value)]).into()
+    table_of([(key.into(), value)]).into()
 }
 
 fn nanoseconds(count: u64) -> Value {

@@ -4,10 +4,11 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use toml::{Table, Value};
+use toml::Value;
 
 use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
+use crate::file::table_of;
 use crate::sim::scenario::swarm::draws::{between, number, span};
 use crate::sim::world::clock::{ClockFault, Which};
 use crate::sim::world::disk::{Asked, Damage, DiskFault, Unsynced};
@@ -37,10 +38,10 @@ pub fn entry(fault: &Fault, at: Instant, duration: Duration, nodes: usize) -> Op
         );
         !jumps && !is_brief
     });
-    let mut table: Table = entries(&fault.action, at, nodes).into_iter().map(named).collect();
+    let mut table = table_of(entries(&fault.action, at, nodes).into_iter().map(named));
     table.insert("at".into(), span(Duration(at.0)));
     table.extend(lasts.map(|lasts| (String::from("for"), span(lasts))));
-    let entry = Table::from_iter([(String::from(fault.action.kind().name()), Value::Table(table))]);
+    let entry = table_of([(String::from(fault.action.kind().name()), Value::Table(table))]);
     (left > Duration::ZERO).then_some(Value::Table(entry))
 }
 
@@ -55,7 +56,7 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
             let mut entries = partition(sides, nodes);
             entries.extend(flap.map(|flap| {
                 let table = [("cut", span(flap.cut)), ("whole", span(flap.whole))];
-                ("flap", Value::Table(table.into_iter().map(named).collect()))
+                ("flap", Value::Table(table_of(table.into_iter().map(named))))
             }));
             entries
         }
@@ -235,7 +236,7 @@ mod tests {
         for seed in 0..50 {
             for fault in draw::plan(&swarm, seed).faults {
                 let entry = entry(&fault, fault.at, swarm.duration, 4).expect("the fault is within the run");
-                let text = Table::from_iter([(String::from("fault"), Value::Array([entry].into()))]);
+                let text = table_of([(String::from("fault"), Value::Array([entry].into()))]);
                 let text = format!("{head}{}", toml::to_string(&text).expect("a table"));
                 let read = Scenario::read(&text, "written")
                     .unwrap_or_else(|wrong| panic!("{}", wrong.render("", &text)));

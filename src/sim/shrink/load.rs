@@ -11,6 +11,7 @@ use toml::{Table, Value};
 
 use super::plan::{Plan, is_generated, list, set_span, span};
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::sim::scenario::swarm::draws;
 
 /// A way to lighten a group. The number is the divisor: 4 takes away about a quarter.
@@ -74,7 +75,7 @@ pub fn stop_by(plan: &mut Plan, end: Duration) {
 
 /// Removes a group's operations. The group itself stays, because a scenario without groups would get random clients.
 fn silence(group: &mut Table) {
-    *group = Table::from_iter([("operations".into(), Value::Array(Vec::new()))]);
+    *group = table_of([("operations".into(), Value::Array(Vec::new()))]);
 }
 
 fn tables(plan: &mut Plan) -> impl Iterator<Item = &mut Table> {

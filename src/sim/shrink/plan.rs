@@ -12,6 +12,7 @@ use toml::{Table, Value};
 
 use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
 
@@ -96,7 +97,7 @@ impl Plan {
     pub fn keeping(&self, is_kept: &dyn Fn(&Part) -> bool) -> Plan {
         let others = |table: &Table, but: &str| -> Table {
             let others = table.iter().filter(|(key, _)| *key != but);
-            others.map(|(key, value)| (key.clone(), value.clone())).collect()
+            table_of(others.map(|(key, value)| (key.clone(), value.clone())))
         };
         let mut table = others(&self.table, "clients");
         for name in REMOVABLE {
@@ -240,7 +241,7 @@ fn entry(Choice { subject, at, course }: &Choice) -> Value {
         ("takes", (!course.is_lost).then(|| draws::span(course.takes))),
         ("again", course.again.map(draws::span)),
     ];
-    Value::Table(entries.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect())
+    Value::Table(table_of(entries.into_iter().filter_map(|(key, value)| Some((key.into(), value?)))))
 }
 
 /// Returns the duration stored under `key`.

@@ -11,6 +11,7 @@ use super::load;
 use super::plan::{Part, Plan, list, set_span, span};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
+use crate::file::table_of;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{Choice, NEAR};
 
@@ -50,12 +51,12 @@ pub fn without_faults_before(plan: &Plan, start: Duration) -> Plan {
 pub fn with_cut(plan: &Plan, nodes: [usize; 2], at: Duration, end: Duration) -> Plan {
     let nodes = SortedSet::from(nodes);
     let groups: Vec<Vec<String>> = nodes.iter().map(|node| [format!("n{}", node + 1)].into()).collect();
-    let mut body = Table::from_iter([("groups".into(), groups.into())]);
+    let mut body = table_of([("groups".into(), groups.into())]);
     body.extend((nodes.len() > 1 && plan.nodes() > 2).then(|| ("partial".into(), true.into())));
     set_span(&mut body, "at", at);
     set_span(&mut body, "for", Duration(end.0 - at.0));
     let mut plan = plan.clone();
-    plan.faults_mut().push(Table::from_iter([("partition".into(), body.into())]).into());
+    plan.faults_mut().push(table_of([("partition".into(), body.into())]).into());
     plan
 }
 

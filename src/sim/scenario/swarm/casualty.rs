@@ -3,12 +3,13 @@
 use std::format;
 use std::vec::Vec;
 
-use toml::{Table, Value};
+use toml::Value;
 
 use super::draft::Draft;
 use super::draws::{log, percent, span};
 use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 /// The least time for the recovery, which includes noticing the death.
 const SETTLE_MIN: Duration = Duration::from_secs(120);
@@ -32,6 +33,6 @@ pub fn draw(draft: &mut Draft) {
         run.insert("settle".into(), span(settle));
     }
     let cleanup = draft.get("expect", "cleanup").map(|within| ("cleanup".into(), within.clone()));
-    draft.made.insert("expect".into(), Table::from_iter(cleanup).into());
+    draft.made.insert("expect".into(), table_of(cleanup).into());
     draft.suggest("expect.idle = true");
 }

@@ -12,6 +12,7 @@ use super::draws::{between, log, log_span, number, percent, pick, span};
 use crate::base::limits::VALUE_DEFAULT_MAX;
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 /// The kinds of action, each with the percentage of groups that perform it.
 const ACTIONS: [(&str, u32); 15] = [
@@ -80,12 +81,12 @@ pub fn draw_commands(draft: &mut Draft, duration: Duration) {
         ("count", number(clients)),
         ("keys", number(log(draws, 3, 24))),
         ("think", between(span(Duration::ZERO), span(think))),
-        ("mix", Table::from_iter(mix.map(|(name, weight)| (String::from(name), number(weight)))).into()),
+        ("mix", table_of(mix.map(|(name, weight)| (String::from(name), number(weight)))).into()),
         ("consistency", pick(draws, &["quorum", "quorum", "quorum", "available"]).into()),
         ("retry", number(draws.below(2))),
     ];
     if let Some(groups) = draft.made.get_mut("clients").and_then(Value::as_array_mut) {
-        groups.push(Table::from_iter(settings.map(|(key, value)| (String::from(key), value))).into());
+        groups.push(table_of(settings.map(|(key, value)| (String::from(key), value))).into());
     }
 }
 
@@ -119,11 +120,11 @@ impl Group<'_> {
             1 => Some("sequential".into()),
             _ if keys < 2 => None,
             2 => {
-                let hot = Table::from_iter([
+                let hot = table_of([
                     (String::from("keys"), number(1 + draws.below(keys as u64 - 1))),
                     (String::from("share"), format!("{}%", 50 + draws.below(50)).into()),
                 ]);
-                Some(Table::from_iter([(String::from("hot"), Value::from(hot))]).into())
+                Some(table_of([(String::from("hot"), Value::from(hot))]).into())
             }
             _ => None,
         });
@@ -136,7 +137,7 @@ impl Group<'_> {
                 let (performs, weight) = (percent(draws, share), log(draws, 1, 60));
                 performs.then(|| (String::from(name), number(weight)))
             };
-            Some(ACTIONS.into_iter().filter_map(weight).collect::<Table>().into())
+            Some(table_of(ACTIONS.into_iter().filter_map(weight)).into())
         });
         self.levels(size);
         self.habits(size);

@@ -9,6 +9,7 @@ use toml::{Table, Value};
 use super::draws;
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 /// The order of the TOML tables in the generated file.
 const ORDER: [&str; 13] = [
@@ -120,11 +121,11 @@ impl Draft {
             }
         };
         let rest: Table =
-            self.made.clone().into_iter().filter(|(name, _)| !ORDER.contains(&name.as_str())).collect();
+            table_of(self.made.clone().into_iter().filter(|(name, _)| !ORDER.contains(&name.as_str())));
         print(rest);
         for name in ORDER {
             let entry = self.made.remove(name).map(|value| (name.to_string(), value));
-            print(entry.into_iter().collect());
+            print(table_of(entry));
         }
         text
     }

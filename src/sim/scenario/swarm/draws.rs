@@ -3,10 +3,11 @@
 use std::format;
 use std::string::String;
 
-use toml::{Table, Value};
+use toml::Value;
 
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 pub const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -53,7 +54,7 @@ pub fn share(hundredths: u64) -> Value {
 }
 
 pub fn between(min: Value, max: Value) -> Value {
-    Value::Table(Table::from_iter([(String::from("min"), min), (String::from("max"), max)]))
+    Value::Table(table_of([(String::from("min"), min), (String::from("max"), max)]))
 }
 
 /// Returns a random element of `items`, which must not be empty.

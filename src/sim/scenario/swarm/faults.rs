@@ -8,6 +8,7 @@ use super::draft::Draft;
 use super::draws::{between, log_span, percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::sim::world::fault::Aim;
 use crate::sim::world::fault::FaultKind;
 
@@ -69,5 +70,5 @@ fn draw_rate(draws: &mut Stream, duration: Duration) -> Table {
         ("start", span(start)),
         ("stop", span(Duration(start.0 + lasts.0))),
     ];
-    entries.into_iter().map(|(name, value)| (String::from(name), value)).collect()
+    table_of(entries.into_iter().map(|(name, value)| (String::from(name), value)))
 }

@@ -2,13 +2,14 @@
 
 use std::vec::Vec;
 
-use toml::{Table, Value};
+use toml::Value;
 
 use super::cluster::Size;
 use super::draft::Draft;
 use super::draws::{percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 /// For some seeds, adds nodes or removes one node during the run. Does nothing if the scenario file specifies its own
 /// faults.
@@ -50,6 +51,6 @@ fn at(draws: &mut Stream, duration: Duration) -> Value {
 
 fn change(kind: &str, at: Value, node: i64) -> Value {
     let node = Value::from(std::format!("n{}", node + 1));
-    let details: Table = [("at".into(), at), ("node".into(), node)].into_iter().collect();
-    Value::Table([(kind.into(), Value::Table(details))].into_iter().collect())
+    let details = table_of([("at".into(), at), ("node".into(), node)]);
+    Value::Table(table_of([(kind.into(), Value::Table(details))]))
 }

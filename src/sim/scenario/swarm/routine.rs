@@ -7,13 +7,12 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use toml::Table;
-
 use super::cluster::Size;
 use super::draft::Draft;
 use super::draws::{between, log, log_span, percent, span};
 use super::siege;
 use crate::base::time::Duration;
+use crate::file::table_of;
 
 /// The time by which the cluster has formed.
 const FORMED: u64 = 1_500;
@@ -65,6 +64,6 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     }
     siege::temper_clients(draft, duration, &names);
     let served = [("from".into(), span(Duration::from_millis(FORMED))), ("nodes".into(), names.into())];
-    draft.set("expect", "served", |_| Some(Table::from_iter(served).into()));
+    draft.set("expect", "served", |_| Some(table_of(served).into()));
     draft.set("expect", "idle", |_| Some(true.into()));
 }

@@ -22,6 +22,7 @@ use crate::base::id::{Address, ClusterId};
 use crate::base::rng::Stream;
 use crate::base::sorted::OrderBy;
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::node::config::Config;
 
 /// The earliest start of the fault, in milliseconds. The cluster has formed by then.
@@ -124,7 +125,7 @@ fn expect_service(draft: &mut Draft, nodes: &[String], at: u64, end: u64) {
     if let Some(Value::Array(groups)) = draft.made.get_mut("clients") {
         groups.extend([&nodes[1..], &nodes[..1]].map(|nodes| scouts(nodes, at, &from)));
     }
-    let served = Table::from_iter([("from".into(), from), ("nodes".into(), nodes[1..].to_vec().into())]);
+    let served = table_of([("from".into(), from), ("nodes".into(), nodes[1..].to_vec().into())]);
     draft.set("expect", "served", |_| Some(served.into()));
 }
 

@@ -19,6 +19,7 @@ use super::draft::Draft;
 use super::draws::{between, log, log_span, number, percent, pick, share, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::file::table_of;
 use crate::node::consistency::Options;
 
 /// The percentage of seeds that produce a storm.
@@ -100,7 +101,7 @@ pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
 /// Returns R = W = 1, usually with one stricter requirement. A second requirement could mask a failure to enforce the
 /// first.
 fn levels(draws: &mut Stream, size: &Size) -> Table {
-    let mut levels: Table = ["r", "w"].map(|key| (String::from(key), number(1))).into_iter().collect();
+    let mut levels = table_of(["r", "w"].map(|key| (String::from(key), number(1))));
     match pick(draws, &["pr", "pw", "dw", "zones", "r", "w", ""]) {
         "" => None,
         "zones" => levels.insert("zones".into(), number(size.zones.min(size.n))),
@@ -123,5 +124,5 @@ fn mix(draws: &mut Stream, actions: &[&str]) -> Table {
         let weight = number(log(draws, 4, 60));
         (percent(draws, 70) || place == 0).then(|| (String::from(action), weight))
     });
-    weights.collect()
+    table_of(weights)
 }

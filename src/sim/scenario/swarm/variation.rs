@@ -21,7 +21,7 @@ use super::draft::Draft;
 use super::draws::{between, log, number, percent, pick, span};
 use crate::base::checksum::checksum;
 use crate::base::time::Duration;
-use crate::file::{self, Problem};
+use crate::file::{self, Problem, table_of};
 use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::sim::scenario::verdict::Verdict;
@@ -89,7 +89,7 @@ fn keeps_members(before: &Scenario, after: &Scenario) -> bool {
 /// Removes the expectations and lightens the load.
 fn prepare(file: &mut Table, scenario: &Scenario) {
     file.retain(|key, _| !["name", "regression"].contains(&key));
-    let mut expect = Table::from_iter([("idle".into(), true.into())]);
+    let mut expect = table_of([("idle".into(), true.into())]);
     expect.extend(scenario.expect.cleanup.map(|_| ("cleanup".into(), "600s".into())));
     file.insert("expect".into(), expect.into());
     if let Some(run) = file.get_mut("run").and_then(Value::as_table_mut) {
