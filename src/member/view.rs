@@ -261,7 +261,12 @@ impl ClusterView {
 
     /// Returns whether any heartbeat of `node` has arrived. A member that is merely remembered has none.
     pub fn has_heard(&self, node: NodeId) -> bool {
-        self.members.get(node).is_some_and(|member| member.heartbeat > 0)
+        self.heartbeat(node) > 0
+    }
+
+    /// Returns the latest heartbeat of the peer `node`, or zero if none has arrived.
+    pub fn heartbeat(&self, node: NodeId) -> u64 {
+        self.members.get(node).map_or(0, |member| member.heartbeat)
     }
 
     /// Returns whether `node` is down, that is, accused by enough observers.

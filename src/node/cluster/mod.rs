@@ -464,7 +464,11 @@ impl Cluster {
         }
         let is_founder = config.seeds.first() == Some(&config.address) || self.ignored.version > 0;
         self.forming = if is_founder || self.is_elected(identity.node) { self.forming + 1 } else { 0 };
-        if !is_founder && self.forming < PATIENCE {
+        // A first seed may hang while it stores its layout. Its heartbeat gets past `PATIENCE` only after it has either
+        // done so or published `FOUNDING`, because a heartbeat rises by at most two per round until then.
+        let is_undecided = |node| self.view.heartbeat(node) <= u64::from(PATIENCE);
+        let mut seeds = self.seeds.iter().filter_map(Seed::member);
+        if !is_founder && (self.forming < PATIENCE || seeds.any(is_undecided)) {
             return None;
         }
         let up = self.view.members().into_iter().filter(|(card, up)| {

@@ -74,6 +74,8 @@ fn a_node_is_elected_founder_only_while_its_seeds_are_up() {
         bench.shared.config.seeds = alloc::vec![card(2).address];
         let mut cluster = founder(&mut bench, 1);
         meet(&mut cluster, &mut bench, 2, LayoutId::default());
+        assert!((0..=PATIENCE).all(|_| found(&mut cluster, &mut bench).is_none()), "the seed may hang");
+        hear(&mut cluster, &mut bench, card(2), u64::from(PATIENCE) + 1, LayoutId::default());
         for _ in 0..100 * u32::from(is_silent) {
             bench.pass(bench.shared.config.gossip_every);
             cluster.beat(
