@@ -100,6 +100,7 @@ pub fn on_gossip(
     }
     cluster.on_gossip(sender, gossip, &mut shared.rng, env);
     if gossip.answers(shared.identity.node) {
+        shared.responses.note_reached(from, sender.generation);
         shared.responses.idle.note_reply(from, None, prompt(shared.config.consistency.timeout), env.now.mono);
     }
     at.replica.numbering.note_sweep(gossip.sender.standing.sweep);

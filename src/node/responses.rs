@@ -86,6 +86,8 @@ struct Silence {
     /// Whether this generation of the node has announced its shutdown, in which case its last responses do not end the
     /// silence.
     is_stopping: bool,
+    /// The generation that has most recently shown that it receives this node's frames.
+    reached: Option<Generation>,
 }
 
 impl Default for Responses {
@@ -110,6 +112,7 @@ impl Responses {
     /// learns of the restart.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
+        self.note_reached(node, life);
         if let Some(&Silence { since, is_stopping: false, .. }) = self.silence(node, Some(life)) {
             self.silent.remove(&node);
             self.reads.note_silence(node, now.since(since), self.writes.punctuality(node));
@@ -241,7 +244,7 @@ impl Responses {
         since: Instant,
         retry: Instant,
     ) -> Instant {
-        let new = Silence { life, since, retry, is_stopping: false };
+        let new = Silence { life, since, retry, is_stopping: false, reached: None };
         let silence = self.silent.entry(node).or_insert(new);
         if silence.life != life {
             *silence = new;
@@ -257,7 +260,8 @@ impl Responses {
 
     /// Records that generation `life` of `node` is about to shut down.
     pub fn stopping(&mut self, node: NodeId, life: Generation, now: Instant, retry: Instant) {
-        self.silent.insert(node, Silence { life: Some(life), since: now, retry, is_stopping: true });
+        let silence = Silence { life: Some(life), since: now, retry, is_stopping: true, reached: None };
+        self.silent.insert(node, silence);
     }
 
     pub fn is_stopping(&self, node: NodeId, life: Option<Generation>) -> bool {
@@ -273,6 +277,17 @@ impl Responses {
     /// bypass it.
     pub fn is_in_doubt(&self, node: NodeId, life: Option<Generation>) -> bool {
         self.silence(node, life).is_some()
+    }
+
+    /// Records that generation `life` of `node` has answered a request or gossip.
+    pub fn note_reached(&mut self, node: NodeId, life: Generation) {
+        self.silent.entry(node).and_modify(|silence| silence.reached = Some(life));
+    }
+
+    /// Returns whether `node` fell silent, has restarted as generation `life`, and has not answered since. Its own
+    /// frames prove nothing about the link to it: its name may still resolve to its previous IP address.
+    pub fn is_unreached(&self, node: NodeId, life: Option<Generation>) -> bool {
+        self.silent.get(&node).is_some_and(|silence| silence.life != life && silence.reached != life)
     }
 
     fn silence(&self, node: NodeId, life: Option<Generation>) -> Option<&Silence> {
@@ -340,7 +355,9 @@ mod tests {
     fn a_response_after_a_restart_does_not_end_the_silence_of_the_earlier_generation() {
         let (mut responses, later) = (Responses::default(), Generation::nth(2));
         responses.closed(NODE, Some(LIFE), at(0), at(500));
+        assert!(responses.is_unreached(NODE, Some(later)));
         responses.heard(NODE, later, at(10));
+        assert!(!responses.is_unreached(NODE, Some(later)));
         assert!(
             responses.is_silent(NODE, Some(LIFE), at(20)) && !responses.is_silent(NODE, Some(later), at(20))
         );
