@@ -54,6 +54,7 @@ pub fn prepare(
     prepare_keys(&due.keys, strong, replica, ctx)?;
     prepare_hints(due.hints, strong, hints, replica, ctx)?;
     promises::forget_swept_series(&mut replica.store, ctx.disk)?;
+    replica.completeness.leave_cluster(&mut replica.store, ctx.disk)?;
     replica.store.discard_floor(ctx.disk)
 }
 

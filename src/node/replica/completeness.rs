@@ -92,6 +92,16 @@ impl Completeness {
         self.whole
     }
 
+    /// Erases the record of the last transfer, because its cluster is being dissolved. If this node later lost its
+    /// layouts, it would otherwise [wait for that cluster](crate::node::origin) and ignore the surviving one.
+    pub fn leave_cluster(&mut self, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        if self.whole != Some(LayoutId::default()) {
+            store.write(keyspace::WHOLE, &LayoutId::default(), disk)?;
+            self.whole = Some(LayoutId::default());
+        }
+        Ok(())
+    }
+
     /// Withholds the floor from `slots` until the next sweep, because this node may lack some of their keys.
     pub fn doubt(&mut self, slots: &[Slot], store: &mut Store, ctx: &mut Context) -> Result<(), StoreError> {
         let mut next = Unproven { series: ctx.identity.series, ..self.unproven.clone() };
