@@ -50,6 +50,12 @@ impl Draft {
     /// Draws a value for a key unless the file sets one. If `draw` returns `None`, the key is omitted and its default
     /// applies.
     pub fn set(&mut self, table: &str, key: &str, draw: impl FnOnce(&mut Stream) -> Option<Value>) {
+        let mut draw = Some(draw);
+        self.set_with(table, key, &mut |stream| draw.take()?(stream));
+    }
+
+    /// This function is not generic, so that all settings share one compiled copy.
+    fn set_with(&mut self, table: &str, key: &str, draw: &mut dyn FnMut(&mut Stream) -> Option<Value>) {
         let mut stream = self.stream(table, key, 0);
         let entries = self.made.entry(table).or_insert_with(|| Table::new().into());
         if let Some(entries) = entries.as_table_mut().filter(|entries| !entries.contains_key(key))
