@@ -4,8 +4,8 @@
 //! closure and each `collect` into a map. This crate has some two hundred map types, most with only a few entries, and
 //! those copies used to make up two fifths of the simulator's generated code.
 //!
-//! [`SortedMap`] and [`SortedSet`] iterate, hash and print exactly like their standard counterparts. Use a `BTreeMap`
-//! only for millions of entries, or where a library requires one.
+//! [`SortedMap`] and [`SortedSet`] iterate, hash and print exactly like their standard counterparts. The core and the
+//! simulator use a `BTreeMap` only for millions of entries, or where a library requires one.
 
 mod chunks;
 mod map;

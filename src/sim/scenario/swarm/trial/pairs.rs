@@ -18,7 +18,7 @@ fn cast(fewest: u64, most: u64, draws: &mut Stream) -> (u64, Vec<String>) {
     (nodes, names)
 }
 
-/// Nobody declares a node down merely because all its observers are paused, isolated or overloaded.
+/// The cluster does not declare a healthy node down when all its observers are paused, isolated or overloaded.
 pub fn ill_observers(draws: &mut Stream) -> TrialSetup {
     let (at, lasts) = (8_000 + draws.below(1_000), 7_000 + draws.below(4_000));
     let when = format!("at = '{at}ms', for = '{lasts}ms'");
