@@ -4,6 +4,7 @@
 //! One mechanism invokes another by sending a message to the local node, which handles it like a message from a peer.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId, Slot, Zone};
 use crate::base::rng::Stream;
@@ -163,6 +164,19 @@ impl Context<'_> {
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
         let is_displaced = || self.view.card(node).is_some_and(|card| card.address == self.config.address);
         node != self.me() && (self.responses.is_in_doubt(node, self.view.generation(node)) || is_displaced())
+    }
+
+    /// Returns whether `node` has restarted but has [not answered](Responses::is_unreached) since.
+    pub fn is_unreached(&self, node: NodeId) -> bool {
+        self.responses.is_unreached(node, self.view.generation(node))
+    }
+
+    /// Pings the unreached nodes. Waiting for a request would leave the nodes in disagreement about each key's home.
+    pub fn ping_unreached(&mut self) {
+        let nodes = self.responses.once_silent().filter(|&node| self.is_unreached(node) && self.usable(node));
+        for node in Vec::from_iter(nodes) {
+            self.ping(node);
+        }
     }
 
     /// Returns whether `node` is unlikely to respond in time. The configured timeout applies rather than a request's

@@ -103,6 +103,7 @@ pub fn on_gossip(
         shared.responses.note_reached(from, sender.generation);
         shared.responses.idle.note_reply(from, None, prompt(shared.config.consistency.timeout), env.now.mono);
     }
+    shared.context(cluster.view(), cluster.placement(), env).ping_unreached();
     at.replica.numbering.note_sweep(gossip.sender.standing.sweep);
     let was_newcomer = at.replica.numbering.is_newcomer();
     if !at.replica.numbering.is_current() {

@@ -393,6 +393,7 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
         ctx.responses.resends.note_answer(sender.node, op, ctx.ops.peek(), ctx.now.mono);
     }
     if let Message::Pong(op) = *message {
+        ctx.responses.note_reached(sender.node, sender.generation);
         let limit = prompt(ctx.config.consistency.timeout);
         ctx.responses.idle.note_reply(sender.node, Some(op), limit, ctx.now.mono);
     }
@@ -435,6 +436,21 @@ mod tests {
             at.on_message(sender, Message::Fetch { op: OpId(9), key: key.clone(), digest: false }, ctx);
             assert_eq!(at.replica.store.load(&key, ctx.disk).ok(), Some(written("value")));
         });
+    }
+
+    #[test]
+    fn a_restarted_node_is_pinged_until_it_answers() {
+        let mut bench = Bench::new(3);
+        let (mut at, node, layout) = (mechanisms(&mut bench), NodeId(2), bench.placement.id());
+        bench.shared.responses.closed(node, Some(Generation::nth(0)), bench.now.mono, bench.now.mono);
+        bench.act(|_, ctx| ctx.ping_unreached());
+        let [(NodeId(2), Message::Ping(op))] = bench.sent()[..] else { panic!("one ping should be sent") };
+        let sender = Sender { node, generation: Generation::nth(1), layout, version: VERSION };
+        bench.act(|_, ctx| {
+            at.on_message(sender, Message::Pong(op), ctx);
+            ctx.ping_unreached();
+        });
+        assert_eq!(bench.sent(), []);
     }
 
     /// If a reader with an outdated layout received a reply, it might count former replicas towards its quorum.

@@ -279,7 +279,7 @@ impl Responses {
         self.silence(node, life).is_some()
     }
 
-    /// Records that generation `life` of `node` has answered a request or gossip.
+    /// Records that generation `life` of `node` has answered a request, a ping or gossip.
     pub fn note_reached(&mut self, node: NodeId, life: Generation) {
         self.silent.entry(node).and_modify(|silence| silence.reached = Some(life));
     }
@@ -288,6 +288,11 @@ impl Responses {
     /// frames prove nothing about the link to it: its name may still resolve to its previous IP address.
     pub fn is_unreached(&self, node: NodeId, life: Option<Generation>) -> bool {
         self.silent.get(&node).is_some_and(|silence| silence.life != life && silence.reached != life)
+    }
+
+    /// Returns the nodes that are silent, or were silent in an earlier generation.
+    pub fn once_silent(&self) -> impl Iterator<Item = NodeId> {
+        self.silent.keys().copied()
     }
 
     fn silence(&self, node: NodeId, life: Option<Generation>) -> Option<&Silence> {

@@ -34,7 +34,8 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
     // Replicas that have only just been assigned the slot would only forward the write again.
     usable.order_by_key(|&node| {
         let gains = route.placement.gains(node, route.slot);
-        (tried.contains(&node), overdue.contains(&node), gains, ctx.responses.lag(node, ctx.now.mono))
+        let lag = ctx.responses.lag(node, ctx.now.mono);
+        (tried.contains(&node), overdue.contains(&node), gains, ctx.is_unreached(node), lag)
     });
     ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let &nearest = usable.first()?;
@@ -61,6 +62,7 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
             tried.contains(&node),
             overdue.contains(&node),
             is_fetching,
+            ctx.is_unreached(node),
             ctx.responses.is_swamped(node, ctx.now.mono),
         )
     });
@@ -97,25 +99,16 @@ fn probe_overdue(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> PerReplica
     let is_overdue = |&node: &NodeId| ctx.is_overdue(node) && ctx.usable(node);
     let overdue: PerReplica<NodeId> = nodes.iter().copied().filter(is_overdue).collect();
     for &node in &overdue {
-        probe_once_per_round(node, key, ctx);
+        if ctx.responses.probed(node).is_none_or(|sent| ctx.now.mono.since(sent) >= ctx.config.gossip_every) {
+            probe(node, key, ctx);
+        }
     }
     overdue
-}
-
-fn probe_once_per_round(node: NodeId, key: &Bytes, ctx: &mut Context) {
-    if ctx.responses.probed(node).is_none_or(|sent| ctx.now.mono.since(sent) >= ctx.config.gossip_every) {
-        probe(node, key, ctx);
-    }
 }
 
 /// Returns the first usable node, skipping any that went silent and have not responded since.
 fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Option<NodeId> {
     for &node in nodes {
-        if node != ctx.me() && ctx.usable(node) && ctx.responses.is_unreached(node, ctx.view.generation(node))
-        {
-            probe_once_per_round(node, key, ctx);
-            continue;
-        }
         if ctx.usable(node) && !ctx.is_in_doubt(node) {
             return Some(node);
         }

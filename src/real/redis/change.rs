@@ -21,6 +21,7 @@ pub async fn change<T, F: Future<Output = Result<(T, OneKey), String>>>(
     work: impl Fn(OneKey) -> F,
 ) -> Result<Option<T>, String> {
     for _ in 0..ATTEMPTS {
+        let node = &node.for_step();
         let held = node.read(key).await?;
         let context = held.context.clone();
         if since.is_some_and(|since| *since != context) {

@@ -308,6 +308,7 @@ impl Connection {
             self.input.drain(..core::mem::take(&mut self.used));
         }
         if self.long_pipeline.take_if(|_| self.input.len() < AHEAD_MAX).is_some() {
+            self.rests_until = None;
             self.input.shrink_to_fit();
         }
         if self.input.is_empty() && self.input.capacity() > 4 * READ {

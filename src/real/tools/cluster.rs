@@ -119,9 +119,11 @@ fn span(seconds: u64) -> String {
 }
 
 fn table(members: &[Value]) -> String {
+    let width = |name, least| members.iter().map(|member| text(&member[name]).len()).fold(least, usize::max);
+    let (addresses, zones) = (width("address", 22), width("zone", 10));
     let row = |[node, address, zone, state, version, busy, disk, data, slots]: [&str; 9]| {
         format!(
-            "{node:<16}  {address:<22}  {zone:<10}  {state:<11}  {version:>7}  {busy:>4}  {disk:>4}  \
+            "{node:<16}  {address:<addresses$}  {zone:<zones$}  {state:<11}  {version:>7}  {busy:>4}  {disk:>4}  \
              {data:>9}  {slots}\n"
         )
     };
@@ -494,6 +496,15 @@ fn plan(reply: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_names_widen_their_columns() {
+        let address = "kvnode-10.kvnode-peers:7379";
+        let member = serde_json::json!({ "address": address, "zone": "eu-central-1a", "state": "up" });
+        let table = table(&[member]);
+        let (header, row) = table.split_once('\n').expect("two lines");
+        assert_eq!(header.find("state"), row.find("up"));
+    }
 
     #[test]
     fn the_status_suggests_no_further_change_if_there_is_no_room_for_one() {
