@@ -32,6 +32,13 @@ pub fn draw(draft: &mut Draft) {
     if let Some(Value::Table(run)) = draft.made.get_mut("run") {
         run.insert("settle".into(), span(settle));
     }
+    // A world without Merkle exchanges relies on its clients to repair the replicas, but the death stops the clients.
+    let exchange = draft.get("cluster", "exchange_every").and_then(Value::as_str).and_then(Duration::parse);
+    if exchange.is_some_and(|every| every > settle)
+        && let Some(Value::Table(cluster)) = draft.made.get_mut("cluster")
+    {
+        cluster.insert("exchange_every".into(), span(Duration::from_secs(1)));
+    }
     let cleanup = draft.get("expect", "cleanup").map(|within| ("cleanup".into(), within.clone()));
     draft.made.insert("expect".into(), table_of(cleanup).into());
     draft.suggest("expect.idle = true");
