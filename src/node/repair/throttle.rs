@@ -13,6 +13,16 @@ const REST_FIRST: u64 = 7;
 const UNNOTICED: Duration = Duration::from_millis(32);
 /// The smallest page, as a fraction of a full one.
 const SHARE_MIN: u64 = 8;
+/// A memtable has room for at least this many pages, unless they would be smaller than [`WORTHWHILE_BYTES`].
+const PAGES_PER_MEMTABLE: u64 = 8;
+const WORTHWHILE_BYTES: u64 = 8 << 10;
+
+/// Returns the size of the largest transfer page, in bytes. The recipient stores each page at once, so pages that
+/// filled its memtable would make it reject its clients' writes. Members usually have memtables of a similar size.
+pub fn page_bytes_max(ctx: &Context) -> usize {
+    let room = (ctx.config.storage.memtable_bytes / PAGES_PER_MEMTABLE).max(WORTHWHILE_BYTES);
+    ctx.config.limits.refetch_bytes.min(room as usize)
+}
 
 /// Returns the size of a transfer page for `node`, in bytes. A page delays every frame behind it on the same link, and
 /// pauses make that happen less often but not less severely. While this node has clients, it therefore scales the page
@@ -20,7 +30,8 @@ const SHARE_MIN: u64 = 8;
 pub fn page_bytes(node: NodeId, ctx: &Context) -> usize {
     let (full, usual) = (ctx.config.limits.refetch_bytes as u64, ctx.clients.usual().unwrap_or(UNNOTICED));
     let usual = usual.max(ctx.responses.writes.distance(node)).min(UNNOTICED);
-    (full * usual.as_nanos() / UNNOTICED.as_nanos()).max(full.div_ceil(SHARE_MIN)) as usize
+    let scaled = (full * usual.as_nanos() / UNNOTICED.as_nanos()).max(full.div_ceil(SHARE_MIN));
+    page_bytes_max(ctx).min(scaled as usize)
 }
 
 #[derive(Clone, Debug, Default, Hash)]

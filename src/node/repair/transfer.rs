@@ -29,7 +29,7 @@ use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::message::Message;
 use crate::node::repair::tag;
-use crate::node::repair::throttle::Throttle;
+use crate::node::repair::throttle::{Throttle, page_bytes_max};
 use crate::node::replica::ingest::Ingestion;
 use crate::node::timer::Timer;
 use crate::repair::exchange::{Exchange, TransferPage};
@@ -311,7 +311,7 @@ impl Transfer {
         if first == source.asked {
             source.took = source.waited;
         }
-        let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), ctx.config.limits.refetch_bytes);
+        let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), page_bytes_max(ctx));
         let is_light = size < full / 16;
         let backlog = backlog.saturating_mul(size.min(full) as u64).divided(full as u64);
         let pause = self
