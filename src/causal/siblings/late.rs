@@ -28,15 +28,17 @@ impl<V: Value> SiblingsOf<V> {
     /// that it replaced. One actor's totals are ordered, so a merge can always keep the later one.
     pub(super) fn has_missed(&self, total: &TypedPart) -> bool {
         let is_total = |part: &TypedPart| matches!(part.content, PartContent::Counted(_));
-        let is_earlier = |part: &TypedPart| {
-            (part.dot.actor, &part.field) == (total.dot.actor, &total.field)
-                && part.dot < total.dot
-                && is_total(part)
-        };
+        let is_same_count = |part: &TypedPart| is_total(part) && part.field == total.field;
         is_total(total)
             && total.dot.series() < self.clock.floor()
             && !holds(&self.parts, total.dot)
-            && self.parts.iter().any(is_earlier)
+            && self.earlier_parts(total.dot).any(is_same_count)
+    }
+
+    /// Returns the parts that the actor of `dot` wrote before it. A merge may ask this for each field of a large hash.
+    fn earlier_parts(&self, dot: Dot) -> impl Iterator<Item = &TypedPart> {
+        let end = self.parts.partition_point(|part| part.dot < dot);
+        self.parts[..end].iter().rev().take_while(move |part| part.dot.actor == dot.actor)
     }
 
     /// Returns the dots of late attempts in `other` at requests that these siblings know only from a retry. A merge

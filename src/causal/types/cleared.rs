@@ -69,10 +69,14 @@ impl Siblings {
     /// include the reported totals, so only a record can delete them.
     pub fn clear_continued(&mut self, write: Write, reported: &Siblings) {
         let is_counted = |part: &&TypedPart| matches!(part.content, PartContent::Counted(_));
+        // The parts are ordered by dot, so each actor's latest one is inserted last.
+        let mut latest = SortedMap::new();
+        for part in self.parts().iter().filter(is_counted) {
+            latest.insert((part.field.clone(), part.dot.actor), part.dot.counter);
+        }
         let is_continued = |old: &&TypedPart| {
-            let mut counts = self.field(old.field.as_ref()).filter(is_counted);
             old.dot.series() >= self.clock().floor()
-                && counts.any(|new| new.dot.actor == old.dot.actor && new.dot > old.dot)
+                && latest.get(&(old.field.clone(), old.dot.actor)) > Some(&old.dot.counter)
         };
         let continued: Vec<TypedPart> =
             reported.parts().iter().filter(is_counted).filter(is_continued).cloned().collect();
