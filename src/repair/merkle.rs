@@ -171,6 +171,11 @@ impl Forest {
         group.is_some_and(|group| group.slots & bit(slot) != 0)
     }
 
+    /// Returns the number of non-empty slots.
+    pub fn slot_count(&self) -> usize {
+        self.groups.iter().map(|group| group.slots.count_ones() as usize).sum()
+    }
+
     /// Returns the non-empty slots in ascending order.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.slots_from(Slot(0))

@@ -48,7 +48,8 @@ impl BatchSizes {
     /// Returns the number of slots in the next batch from a peer's `roots`, and starts to count its repairs.
     pub fn next(&mut self, peer: NodeId, roots: &[(Slot, u64)], replica: &Replica, ctx: &Context) -> usize {
         let (full, forest) = (full_batch(replica, ctx), &replica.store.forest);
-        let differing = roots.iter().filter(|&&(slot, root)| forest.root(slot) != root);
+        // Batches are taken from the end. Slots at the front that match by now would be hashed again for every batch.
+        let differing = roots.iter().rev().filter(|&&(slot, root)| forest.root(slot) != root);
         let nearly_all_differ = || {
             let matching = roots.iter().filter(|&&(slot, root)| root != 0 && forest.root(slot) == root);
             let differing = differing.clone().count();
@@ -58,7 +59,7 @@ impl BatchSizes {
             // Another comparison has repaired these slots first, or the peer has not replied yet.
             Some(last) if last.repairs < last.slots => 2 * last.slots,
             Some(last) => {
-                let slot_bytes = replica.store.engine.size() / forest.slots().count().max(1) as u64;
+                let slot_bytes = replica.store.engine.size() / forest.slot_count().max(1) as u64;
                 last.slots_for(repairs_wanted(peer, ctx), slot_bytes)
             }
             None if nearly_all_differ() => SLOTS_FIRST,
@@ -91,7 +92,7 @@ fn repairs_wanted(peer: NodeId, ctx: &Context) -> usize {
 pub fn full_batch(replica: &Replica, ctx: &Context) -> usize {
     slots_within(
         replica.store.engine.size(),
-        || replica.store.forest.slots().count(),
+        || replica.store.forest.slot_count(),
         ctx.config.limits.exchange_slots,
     )
 }
