@@ -21,7 +21,7 @@ use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
-use crate::node::message::{Message, NO_REPLY, PINGS_SINCE, TAGS_SINCE};
+use crate::node::message::{Message, NO_REPLY};
 use crate::node::outbox::{Outbox, Send, Target};
 use crate::node::pace::PATIENCE_MAX;
 use crate::node::request::Rejection;
@@ -234,9 +234,9 @@ impl Context<'_> {
         }
     }
 
-    /// Sends a request whose reply must carry `tag`, unless the recipient is not known to understand tags.
+    /// Sends a request whose reply must carry `tag`, unless the recipient's version is unknown.
     pub fn send_tagged(&mut self, to: NodeId, tag: OpId, request: Exchange) {
-        let tag = Some(tag).filter(|_| self.view.version(to) >= Some(TAGS_SINCE));
+        let tag = Some(tag).filter(|_| self.view.version(to).is_some());
         self.send(to, Message::tagged(tag, request));
     }
 
@@ -256,9 +256,9 @@ impl Context<'_> {
         }
     }
 
-    /// Returns whether `node` is a peer that is known to understand pings.
+    /// Returns whether `node` is a peer that has sent a frame since it last closed its connection.
     pub fn can_ping(&self, node: NodeId) -> bool {
-        self.view.version(node) >= Some(PINGS_SINCE)
+        self.view.version(node).is_some()
     }
 
     pub fn ping(&mut self, node: NodeId) -> OpId {

@@ -15,9 +15,6 @@ use crate::base::id::{Generation, OpId, Zone};
 use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::node::request::Request;
 
-/// The protocol version that introduced [`Deadline`].
-pub const DEADLINES_SINCE: u8 = 20;
-
 /// "You are a replica of this key: coordinate this request for me."
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Forwarding {

@@ -16,24 +16,17 @@ use crate::member::gossip::Gossip;
 use crate::member::notices::Notices;
 use crate::node::clocks::{CLOCKS_SINCE, TimeQuestion};
 use crate::node::cluster::decision::Decision;
-use crate::node::cluster::testimony::{self, Testimony};
-use crate::node::forwarding::{ClockReading, DEADLINES_SINCE, Deadline, Forwarding};
+use crate::node::cluster::testimony::Testimony;
+use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::listing::{KeyPage, ListRange};
 use crate::node::request::{Command, Outcome, Request};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::repair::exchange::Exchange;
-use crate::repair::page_floor::FLOORS_SINCE;
 use crate::ring::history::History;
 
 /// The operation ID for messages that need no reply.
 pub const NO_REPLY: OpId = OpId(0);
-/// The protocol version that introduced [`Message::Ping`].
-pub const PINGS_SINCE: u8 = 22;
-/// The protocol version that introduced [`Message::Tagged`].
-pub const TAGS_SINCE: u8 = 23;
-/// The protocol version that introduced [`Message::Leavers`].
-const LEAVERS_SINCE: u8 = 25;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.
@@ -179,17 +172,19 @@ impl Message {
 
     /// Returns the protocol version that introduced this kind of message, or `None` if the message is older than
     /// version 18. A node running an earlier version closes the connection on receiving the message.
+    ///
+    /// The number is part of the frame header, so it stays even when every supported version knows the message.
     pub fn since(&self) -> Option<u8> {
         match self {
-            Message::Notices(_) | Message::Attested(..) => Some(testimony::SINCE),
-            Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(DEADLINES_SINCE),
-            Message::Ping(_) | Message::Pong(_) => Some(PINGS_SINCE),
-            Message::Tagged(..) => Some(TAGS_SINCE),
-            Message::Leavers(_) => Some(LEAVERS_SINCE),
+            Message::Notices(_) | Message::Attested(..) => Some(18),
+            Message::ForwardUntil(..) | Message::DeadlineWanted { .. } => Some(20),
+            Message::Ping(_) | Message::Pong(_) => Some(22),
+            Message::Tagged(..) => Some(23),
+            Message::Leavers(_) => Some(25),
             Message::TimeWanted(_) | Message::Time(..) => Some(CLOCKS_SINCE),
             Message::Exchange(page) => {
                 matches!(**page, Exchange::TransferredWithFloor { .. } | Exchange::ContentWithFloor { .. })
-                    .then_some(FLOORS_SINCE)
+                    .then_some(21)
             }
             _ => None,
         }

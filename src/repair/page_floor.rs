@@ -13,9 +13,6 @@ use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
 use crate::causal::dot::SERIES_MAX;
 
-/// The protocol version that introduced floors in pages.
-pub const FLOORS_SINCE: u8 = 21;
-
 /// A source's claim that, for some of a page's slots, it has every write below `series` and can read all its keys. The
 /// default claims nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]

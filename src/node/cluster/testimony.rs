@@ -4,9 +4,6 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::Generation;
 use crate::storage::Position;
 
-/// The protocol version that introduced [`Testimony`].
-pub const SINCE: u8 = 18;
-
 /// A position in a node's log, and the generation in which the node reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Mark {

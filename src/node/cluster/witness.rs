@@ -21,7 +21,7 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::disk::Disk;
 use crate::member::view::{Audience, ClusterView};
-use crate::node::cluster::testimony::{Mark, SINCE, Testimony};
+use crate::node::cluster::testimony::{Mark, Testimony};
 use crate::node::identity::Identity;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
@@ -152,10 +152,10 @@ impl Witness {
         }
     }
 
-    /// Returns the mark that the current generation of `node` has yet to check, if the node is able to.
+    /// Returns the mark that the current generation of `node` has yet to check, if the node is in contact.
     pub fn unchecked(&self, node: NodeId, view: &ClusterView) -> Option<Mark> {
         let is_due = |mark: &Mark| view.generation(node) != Some(mark.generation);
-        self.marks.get(&node).copied().filter(|mark| is_due(mark) && view.version(node) >= Some(SINCE))
+        self.marks.get(&node).copied().filter(|mark| is_due(mark) && view.version(node).is_some())
     }
 
     /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to report.
@@ -165,7 +165,7 @@ impl Witness {
         let earlier = self.unchecked(node, view).filter(|_| matches!(audience, Audience::Asker(..)));
         let has_checked = self.checked.remove(&node);
         let testimony = Testimony { reached, earlier, has_checked };
-        (testimony != Testimony::default() && view.version(node) >= Some(SINCE)).then_some(testimony)
+        (testimony != Testimony::default() && view.version(node).is_some()).then_some(testimony)
     }
 
     /// Follows the log at the end of a step. If a sync is due anyway, it also covers the new marks.

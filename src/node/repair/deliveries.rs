@@ -103,16 +103,16 @@ fn deliver(to: NodeId, key: Bytes, replica: &mut Replica, ctx: &mut Context) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::message::PINGS_SINCE;
     use crate::node::testing::{Bench, written};
+    use crate::node::wire::VERSION;
 
     const PEER: NodeId = NodeId(2);
 
     /// Starts to deliver six values of the given size to a peer with the given version.
-    fn begun(size: usize, version: u8) -> (Bench, Deliveries) {
+    fn begun(size: usize, version: Option<u8>) -> (Bench, Deliveries) {
         let (mut bench, mut deliveries) = (Bench::new(3), Deliveries::default());
         let (keys, value) = (["a", "b", "c", "d", "e", "f"].map(Bytes::from), written(&"v".repeat(size)));
-        bench.view.note_version(PEER, Some(version));
+        bench.view.note_version(PEER, version);
         bench.act(|replica, ctx| {
             assert!(
                 keys.iter().all(|key| replica.store.save(key, Default::default(), &value, ctx.disk).is_ok())
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_delivery_waits_for_a_pong_even_if_the_first_pings_are_lost() {
-        let (mut bench, mut deliveries) = begun(16 << 10, PINGS_SINCE);
+        let (mut bench, mut deliveries) = begun(16 << 10, Some(VERSION));
         assert_eq!(values(&mut bench), 2);
         bench.act(|_, ctx| deliveries.round(ctx));
         let [(PEER, Message::Ping(op))] = bench.sent()[..] else { panic!("expected a ping") };
@@ -143,8 +143,8 @@ mod tests {
 
     /// Without the limit, a leaf with a thousand large values would be loaded into memory all at once.
     #[test]
-    fn an_older_peer_gets_one_batch_at_a_time_and_no_pings() {
-        let (mut bench, _) = begun(BATCH_BYTES / 5 + 1, PINGS_SINCE - 1);
+    fn a_peer_of_unknown_version_gets_one_batch_at_a_time_and_no_pings() {
+        let (mut bench, _) = begun(BATCH_BYTES / 5 + 1, None);
         assert_eq!(bench.sent().len(), 5);
     }
 }
