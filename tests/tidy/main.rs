@@ -187,19 +187,31 @@ fn the_core_is_pure() {
 /// Each use of these generates a large amount of code, and the simulator is rebuilt often.
 #[test]
 fn the_simulator_avoids_what_is_slow_to_compile() {
-    let slow = ["BTreeMap", "BTreeSet", "sort_by", "sort_by_key"];
-    // The hints may number millions, and the others need the standard types for bincode or for the JSON Schema.
-    let exempt =
-        ["src/base/sorted/order.rs", "src/repair/hint.rs", "src/member/notices.rs", "src/sim/scenario"];
+    let slow = ["BTreeMap", "BTreeSet", "sort", "sort_by", "sort_by_key", "sort_by_cached_key"];
+    let exempt = [
+        ("src/base/sorted/order.rs", "sort"),
+        ("src/base/sorted/order.rs", "sort_by"),
+        // Computing a key applies an operation to the model.
+        ("src/sim/judge/check/linear/search.rs", "sort_by_cached_key"),
+        // The hints may number millions.
+        ("src/repair/hint.rs", "BTreeMap"),
+        ("src/repair/hint.rs", "BTreeSet"),
+        // These need the standard type for bincode or for the JSON Schema.
+        ("src/member/notices.rs", "BTreeMap"),
+        ("src/sim/scenario/expect.rs", "BTreeMap"),
+        ("src/sim/scenario/faults.rs", "BTreeMap"),
+        ("src/sim/scenario/file.rs", "BTreeMap"),
+        ("src/sim/scenario/limits.rs", "BTreeMap"),
+    ];
     let mut findings = Vec::new();
     for source in sources() {
         let path = &source.path;
-        if source.room == "real" || path.ends_with("tests.rs") || exempt.iter().any(|it| path.starts_with(it))
-        {
+        if source.room == "real" || path.ends_with("tests.rs") {
             continue;
         }
+        let is_exempt = |word: &str| exempt.iter().any(|it| path.ends_with(it.0) && word == it.1);
         for (index, line) in source.code.lines().enumerate().take(tests_begin(&source.code)) {
-            let found = words(line).filter(|word| slow.contains(word));
+            let found = words(line).filter(|word| slow.contains(word) && !is_exempt(word));
             findings.extend(
                 found.map(|word| format!("{}:{}: no {word}; use base::sorted", path.display(), index + 1)),
             );

@@ -142,7 +142,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         breaks,
         availability,
         served: file.served.map(|served| served.check(stage)).transpose()?,
-        last_read: file.last_read,
+        last_read: file.last_read.into_iter().collect(),
         throughput: file.throughput.map(|share| share.0),
         latency: file
             .latency

@@ -1,11 +1,11 @@
 //! [`Expect`]: what a scenario expects of its runs, beyond the checks that every run must pass.
 
 use core::hash::{Hash, Hasher};
-use std::collections::BTreeMap;
 use std::string::String;
 use std::vec::Vec;
 
 use crate::base::rng::Ppm;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::scenario::guarantee::Guarantee;
@@ -48,7 +48,7 @@ pub struct Expect {
     pub availability: Option<Availability>,
     pub served: Option<Served>,
     /// The values that the last read of each key must return, in any order.
-    pub last_read: BTreeMap<String, Vec<String>>,
+    pub last_read: SortedMap<String, Vec<String>>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.
     pub throughput: Option<Ppm>,
     /// Latency limits for successful operations, in nanoseconds.

@@ -2,7 +2,7 @@
 
 pub(super) mod typed;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::string::String;
 use std::vec::Vec;
 use std::{format, vec};
@@ -16,6 +16,7 @@ use super::text::{As, Spans};
 use crate::base::id::Zone;
 use crate::base::limits::{N_MAX, NAME_MAX};
 use crate::base::rng::Ppm;
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
 use crate::sim::scenario::adversary::AdversaryPlan;
@@ -401,7 +402,7 @@ impl Stage<'_> {
         typed: &[Names],
         meaning: &dyn Fn(&Spanned<String>) -> Checked<Vec<usize>>,
     ) -> Checked<Vec<Vec<usize>>> {
-        let mut members = BTreeSet::new();
+        let mut members = SortedSet::new();
         let mut groups = Vec::new();
         for names in typed {
             let mut group = Vec::new();
@@ -423,7 +424,7 @@ impl Stage<'_> {
         let is_in = |number: &usize| &*self.nodes[*number].site.zone.0 == name.get_ref().as_str();
         let nodes: Vec<usize> = (0..self.nodes.len()).filter(is_in).collect();
         if nodes.is_empty() {
-            let zones: BTreeSet<&str> = self.nodes.iter().map(|config| &*config.site.zone.0).collect();
+            let zones: SortedSet<&str> = self.nodes.iter().map(|config| &*config.site.zone.0).collect();
             let allowed = zones.into_iter().collect::<Vec<&str>>().join(", ");
             return refuse(name.span(), format!("unknown zone {}", name.get_ref()), allowed);
         }
