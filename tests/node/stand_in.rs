@@ -2,14 +2,17 @@
 //! and the reachable nodes store hints for the replicas.
 
 use kvsim::base::bytes::Bytes;
+use kvsim::base::id::ClusterId;
 use kvsim::base::time::Duration;
+use kvsim::causal::clock::Clock;
+use kvsim::causal::context;
 use kvsim::causal::dot::Dot;
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, put, put_with, strict};
+use crate::table::{CLUSTER, Table, at, put, put_with, strict};
 
 /// Returns a five-node cluster, the replicas of "key", and the other two nodes, which are cut off from the replicas and
 /// consider them down. Exchanges never run.
@@ -200,4 +203,23 @@ fn a_restarted_stand_in_uses_a_new_actor_and_replaces_its_own_hints() {
     assert_ne!(first.actor, second.actor);
     hand_over(&mut table, &others);
     assert_eq!(table.get(replicas[0], "key").0, ["second"]);
+}
+
+/// The forged counter arrives either in a context or in a hint from the other stand-in.
+#[test]
+fn a_stand_in_replaces_an_actor_that_a_forged_context_has_exhausted() {
+    for (through, is_handed_off) in [(0, false), (1, false), (0, true)] {
+        let (mut table, _, others) = alone();
+        let (Dot { actor, .. }, _) = written(table.put(others[0], "key", "first"));
+        if is_handed_off {
+            hand_over(&mut table, &others);
+            cut_off(&mut table, &others);
+        }
+        let mut forged = Clock::EMPTY;
+        forged.claim(Dot { actor, counter: u64::MAX - (1 << 16) });
+        let token = context::seal(ClusterId::of_name(CLUSTER), b"key", &forged);
+        written(table.request(others[through], put_with("key", "forged", Some(token))));
+        let [next, last] = ["next", "last"].map(|value| written(table.put(others[0], "key", value)).0.actor);
+        assert!(next != actor && last == next, "the actor should be replaced once: {actor}, {next}, {last}");
+    }
 }

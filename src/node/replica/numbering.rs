@@ -410,6 +410,14 @@ impl Numbering {
         }
     }
 
+    /// Returns `actor`, unless it is a guest whose counters a forged context has used up in the key's clock, `known`,
+    /// or in the client's, `seen`. Such an actor would block the key, so a new guest takes its place.
+    pub fn replace_exhausted_guest(&mut self, actor: Actor, known: &Clock, seen: Option<&Clock>) -> Actor {
+        let exhausts = |clock: &Clock| Dot { actor, counter: clock.highest(actor) }.is_exhausted();
+        let is_blocked = actor.is_guest() && (exhausts(known) || seen.is_some_and(exhausts));
+        if is_blocked { Actor::guest(self.life.node, self.epochs.next()) } else { actor }
+    }
+
     /// Records the dot of a write that this node is about to keep as a hint.
     pub fn numbered_as_stand_in(&mut self, key: &Bytes, dot: Dot) {
         self.as_stand_in.insert(key.clone(), dot);

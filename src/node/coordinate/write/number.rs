@@ -274,6 +274,7 @@ pub fn number_again(
     siblings.join(beside);
     let mut met = beside.clock().clone();
     met.record(first.dot);
+    let actor = replica.numbering.replace_exhausted_guest(actor, siblings.clock(), None);
     let before_clock = siblings.clock().clone();
     let write =
         Write { actor, above: replica.numbering.base_for(siblings.clock(), actor), stamp, id: first.id };
@@ -336,6 +337,7 @@ fn number<V: Value>(
     let Some(actor) = choose_actor(before, basis, request, seen.as_ref(), numbering, ctx) else {
         return Ok(None);
     };
+    let actor = numbering.replace_exhausted_guest(actor, before.clock(), seen.as_ref());
     let stamp = numbering.stamp(before.last_stamp(), ctx);
     let above = numbering.base_for(before.clock(), actor);
     let write = Write { actor, above, stamp, id: request.id };
