@@ -423,4 +423,6 @@ facts! {
     LinkOverdue = "link_overdue",
     /// A node that was fetching data learned of a former member whose hints a sweep must wait for.
     LeaverInherited = "leaver_inherited",
+    /// A node that had lost its layouts began to ignore a second cluster and to wait for its own.
+    OriginAwaited = "origin_awaited",
 }

@@ -153,6 +153,7 @@ pub fn begin_after_loss(
 pub fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env) -> bool {
     cluster.on_header(from, env.out);
     if cluster.placement().is_none() && at.origin.excludes(from.node, from.layout, env.now.mono) {
+        env.out.facts.extend(at.origin.report());
         return false;
     }
     if !cluster.is_wrongly_alone(from.layout) {

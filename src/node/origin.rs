@@ -7,6 +7,7 @@
 use crate::base::id::NodeId;
 use crate::base::sorted::SortedSet;
 use crate::base::time::Instant;
+use crate::node::fact::Fact;
 use crate::ring::layout::LayoutId;
 
 /// The cluster that this node's data came from. The default value excludes no other cluster.
@@ -17,12 +18,13 @@ pub struct Origin {
     awaited: SortedSet<NodeId>,
     /// The end of the wait, because those peers may be gone for good.
     until: Instant,
+    is_reported: bool,
 }
 
 impl Origin {
     /// Waits for one of `peers` to bring back the cluster of `received`, the layout of this node's last transfer.
     pub fn new(received: LayoutId, peers: impl Iterator<Item = NodeId>, until: Instant) -> Origin {
-        Origin { founding: received.founding, awaited: peers.collect(), until }
+        Origin { founding: received.founding, awaited: peers.collect(), until, is_reported: false }
     }
 
     /// Records that `from` has `layout`, and returns whether a node without layouts must ignore its frame. Ignoring
@@ -33,6 +35,11 @@ impl Origin {
             self.awaited.remove(&from);
         }
         is_foreign && !self.awaited.is_empty() && now < self.until
+    }
+
+    /// Returns the fact for the first ignored frame only, so that an hour of gossip does not flood the log.
+    pub fn report(&mut self) -> Option<Fact> {
+        (!core::mem::replace(&mut self.is_reported, true)).then_some(Fact::OriginAwaited)
     }
 }
 

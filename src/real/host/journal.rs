@@ -41,6 +41,10 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 "the layout file is damaged or missing: waiting up to an hour for any other members to send the \
                  layouts; check the health of the disk"
             ),
+            Fact::OriginAwaited => warn!(
+                "ignoring a second cluster of the same name for up to an hour: start or reconnect a member of the \
+                 cluster that this node's data came from"
+            ),
             Fact::LayoutCopyLost => {
                 warn!("one of the two copies of the layout file was unusable; check the health of the disk");
             }
