@@ -64,6 +64,7 @@ impl Requests {
             return None;
         }
         let entries: Few<_, 4> = step.iter().filter_map(|seen| transcripts.record(seen, node)).collect();
+        let has_response = |at| entries.iter().any(|it| it.0 == at && matches!(it.1, Entry::Response(_)));
         let mut finding = None;
         for &(at, entry) in &*entries {
             let it = &transcripts.open[at];
@@ -82,7 +83,10 @@ impl Requests {
                 (Entry::Outcome(outcome), Errand::Write(_)) => {
                     self.counters.answered(it, outcome, node).or_else(|| writes::answered(it, outcome, node))
                 }
-                (Entry::Outcome(outcome), Errand::Forward(_)) => writes::relayed(it, round, outcome, node),
+                // If the outcome comes later than the response, the node has tried to coordinate the write itself.
+                (Entry::Outcome(outcome), Errand::Forward(_)) if has_response(at) => {
+                    writes::relayed(it, round, outcome, node)
+                }
                 _ => None,
             };
             finding = finding.or(found);
