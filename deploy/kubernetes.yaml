@@ -55,7 +55,11 @@ spec:
     spec:
       enableServiceLinks: false      # the nodes find each other through DNS, not through injected variables
       terminationGracePeriodSeconds: 60
-      securityContext: { runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001 }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:     # two replicas on the same machine would fail together
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -66,6 +70,7 @@ spec:
         - name: kvnode
           image: kvnode:latest       # built from deploy/Dockerfile; put your registry and version here
           imagePullPolicy: IfNotPresent
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -60,9 +60,16 @@ spec:
         spec:
           serviceAccountName: kvnode-shrink
           restartPolicy: Never
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 10001
+            seccompProfile: { type: RuntimeDefault }
           containers:
             - name: shrink
               image: alpine/k8s:1.31.1     # or any other image with sh, kubectl and jq
+              securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+              env:
+                - { name: HOME, value: /tmp }   # kubectl needs a writable directory for its cache
               command: [sh, -euc]
               args:
                 - |

@@ -8,7 +8,7 @@
 # The image must contain the `kvsim` binary, and its working directory must contain the `scenarios` directory. If a pod
 # is evicted, its replacement resumes the shard (--resume). Exit code 2 indicates a usage error and fails the
 # job immediately. Exit codes 1, 3, 4 and 5 mean that a scenario failed; the pod still counts as successful, because
-# `kvsim merge` reports such failures.
+# `kvsim merge` reports such failures. The pods run as user 10001, who must be able to write to the volume.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -37,10 +37,16 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: kvsim
           image: kvsim:latest
           imagePullPolicy: IfNotPresent
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command: [sh, -c]
           args:
             - |

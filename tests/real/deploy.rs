@@ -67,6 +67,26 @@ fn the_pods_have_a_valid_configuration_and_respond_to_probes() {
 }
 
 #[test]
+fn all_pods_have_the_settings_that_the_restricted_security_level_requires() {
+    for name in ["kubernetes.yaml", "shrink.yaml", "sweep/kubernetes.yaml"] {
+        let manifest = deploy(name);
+        let documents = Yaml::load_from_str(&manifest).expect("valid YAML");
+        let workload = documents.last().expect("a workload");
+        let workload = workload["spec"].as_mapping_get("jobTemplate").unwrap_or(workload);
+        let pod = &workload["spec"]["template"]["spec"];
+        let security = &pod["securityContext"];
+        assert_eq!(security["runAsNonRoot"].as_bool(), Some(true), "{name}");
+        assert!(security["runAsUser"].as_integer() > Some(0), "{name}");
+        assert_eq!(text(&security["seccompProfile"]["type"]), "RuntimeDefault", "{name}");
+        for container in list(&pod["containers"]) {
+            let security = &container["securityContext"];
+            assert_eq!(security["allowPrivilegeEscalation"].as_bool(), Some(false), "{name}");
+            assert_eq!(text(&security["capabilities"]["drop"][0]), "ALL", "{name}");
+        }
+    }
+}
+
+#[test]
 fn the_docker_image_and_the_systemd_unit_start_a_node() {
     let image = deploy("Dockerfile");
     // Any other variable would override a configuration file that the user mounts.
