@@ -95,7 +95,7 @@ spec:
             - { name: clients, containerPort: 6379 }
             - { name: peers, containerPort: 7379 }
             - { name: http, containerPort: 9379 }
-          resources:                 # room for the default write buffers and cache
+          resources:                 # the node sizes its buffers by `limits.memory` if set, or else by the machine
             requests: { memory: 512Mi }
           startupProbe:              # replaying a large log takes time
             httpGet: { path: /health, port: http }

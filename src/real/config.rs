@@ -373,6 +373,7 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
     // had in memory: two memtables, each of which can grow to twice its size while flushes are behind.
     node.storage.reserve_bytes = (5 * node.storage.memtable_bytes).min(1 << 30);
+    node.storage.cache_bytes = node.storage.cache_bytes.min(memtable::cache_bytes_max(members));
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
 

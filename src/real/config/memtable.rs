@@ -1,10 +1,12 @@
-//! The default memtable size of a real node.
+//! The default sizes of a real node's memtable and table cache.
 //!
 //! A large memtable makes writes faster, because compaction rewrites each entry less often. However, the disk reserve
 //! is five times the size of the memtable, and a small file system cannot spare that much space. (The core's own
-//! default is smaller, so that short simulations still flush.)
+//! default is smaller, so that short simulations still flush.) Both sizes also shrink if memory is short.
 
 use std::path::{self, Path};
+
+use crate::real::redis::process;
 
 /// The default size on a file system with at least 4 GiB per member, in bytes.
 pub const USUAL_BYTES: u64 = 64 << 20;
@@ -13,6 +15,13 @@ pub const SMALL_BYTES: u64 = 8 << 20;
 /// The minimum ratio of a member's share of the file system to its memtable size. This ratio limits the reserve to 8%
 /// of the share.
 const SHARE_RATIO: u64 = 64;
+/// The part of a member's memory that is set aside for the program, its queues and its other buffers, in bytes.
+const OTHER_BYTES: u64 = 128 << 20;
+/// The minimum ratio of the remaining memory to the memtable size. While flushes are behind, two memtables and their
+/// spare chunks take up to five times that size.
+const MEMORY_RATIO: u64 = 12;
+/// The minimum ratio of a member's memory to its default cache size.
+const CACHE_RATIO: u64 = 16;
 
 /// Returns the default size for `members` members that share the directory `data`, which need not exist yet.
 pub fn default_bytes(data: &Path, members: u16) -> u64 {
@@ -20,7 +29,21 @@ pub fn default_bytes(data: &Path, members: u16) -> u64 {
     let system = data.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());
     let bytes = system.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
     // Some file systems report a size of zero.
-    bytes.filter(|&bytes| bytes > 0).map_or(USUAL_BYTES, |bytes| for_share(bytes / u64::from(members)))
+    let bytes = bytes.filter(|&bytes| bytes > 0).unwrap_or(u64::MAX);
+    for_share(bytes / u64::from(members)).min(for_memory(memory_share(members)))
+}
+
+/// Returns the largest default cache size that each of `members` members can afford.
+pub fn cache_bytes_max(members: u16) -> u64 {
+    (memory_share(members) / CACHE_RATIO).max(SMALL_BYTES)
+}
+
+fn memory_share(members: u16) -> u64 {
+    process::allowed_bytes().unwrap_or(u64::MAX) / u64::from(members)
+}
+
+fn for_memory(bytes: u64) -> u64 {
+    1 << (bytes.saturating_sub(OTHER_BYTES) / MEMORY_RATIO).clamp(SMALL_BYTES, USUAL_BYTES).ilog2()
 }
 
 /// Returns a power of two, so that the result stays the same on file systems whose reported size fluctuates.
@@ -31,6 +54,12 @@ fn for_share(bytes: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_container_gets_a_small_memtable() {
+        let mebibytes = [0, 256, 384, 512, 895, 896, 1 << 20].map(|size| for_memory(size << 20) >> 20);
+        assert_eq!(mebibytes, [8, 8, 16, 32, 32, 64, 64]);
+    }
 
     #[test]
     fn a_small_file_system_gets_a_small_memtable() {

@@ -15,6 +15,8 @@ use crate::real::redis::process;
 
 /// An account with at most this many bytes is neither counted nor evicted, so ordinary requests take no shared lock.
 pub const SMALL: usize = 256 << 10;
+/// A limit that has room for the largest reply.
+const AMPLE: usize = 256 << 20;
 /// The last reply on an evicted connection. Its code is not `OVERLOADED`, which promises that nothing was applied.
 pub const EVICTED: &str = "UNKNOWN clients use too much of this node's memory, so it is closing this connection; \
                            unanswered commands may have been applied. Use smaller commands, pipelines and \
@@ -36,10 +38,14 @@ struct Ledger {
 }
 
 impl Budget {
-    /// Returns an eighth of the available memory, but at least enough for the largest reply. A fixed default would
-    /// close healthy connections on a machine that has plenty of room for them.
+    /// Returns an eighth of the available memory, or up to a quarter if that is needed to reach [`AMPLE`]. A fixed
+    /// default would close healthy connections on a large machine, and would not protect a small one.
     pub fn default_max() -> usize {
-        (process::allowed_bytes().unwrap_or(0) / 8).clamp(256 << 20, u32::MAX.into()) as usize
+        process::allowed_bytes().map_or(AMPLE, Budget::max_for)
+    }
+
+    fn max_for(memory: u64) -> usize {
+        (memory / 8).clamp(AMPLE as u64, u32::MAX.into()).min(memory / 4) as usize
     }
 
     pub fn new(max: usize) -> Arc<Budget> {
@@ -196,6 +202,12 @@ mod tests {
         let evicted = charges.map(|charge| charge.account.is_evicted());
         assert_eq!((budget.bytes(), Arc::strong_count(&budget)), (0, 1), "everything must be released");
         evicted
+    }
+
+    #[test]
+    fn the_default_leaves_most_of_a_small_container_to_the_store() {
+        let mebibytes = [256, 512, 1024, 2048, 8192].map(|size| Budget::max_for(size << 20) >> 20);
+        assert_eq!(mebibytes, [64, 128, 256, 256, 1024]);
     }
 
     #[test]

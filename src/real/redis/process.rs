@@ -27,6 +27,8 @@ fn allowed_by(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let groups = read("/proc/self/cgroup".as_ref()).unwrap_or_default();
     let versions = [
         ("0::/", "/sys/fs/cgroup", "memory.max"),
+        // Above this limit (`MemoryHigh` in systemd), the kernel throttles the process instead of killing it.
+        ("0::/", "/sys/fs/cgroup", "memory.high"),
         (":memory:/", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
     ];
     let files = versions.into_iter().flat_map(|(marker, root, file)| {
@@ -87,12 +89,13 @@ mod tests {
                 ("/proc/meminfo", "MemTotal:  8 kB\n"),
                 ("/sys/fs/cgroup/slice/node/memory.max", "max\n"),
                 ("/sys/fs/cgroup/slice/memory.max", "5000\n"),
+                ("/sys/fs/cgroup/slice/soft/memory.high", "4000\n"),
                 ("/sys/fs/cgroup/memory/old/memory.limit_in_bytes", "3000\n"),
             ];
             allowed_by(|path| files.iter().find(|file| path == file.0).map(|file| file.1.into()))
         };
-        let groups = ["0::/", "0::/slice/node", "3:cpu:/\n4:memory:/old"];
-        assert_eq!(groups.map(allowed), [8192, 5000, 3000].map(Some));
+        let groups = ["0::/", "0::/slice/node", "0::/slice/soft", "3:cpu:/\n4:memory:/old"];
+        assert_eq!(groups.map(allowed), [8192, 5000, 4000, 3000].map(Some));
         assert_eq!(allowed_by(|_| None), None);
     }
 
