@@ -17,6 +17,9 @@ use crate::real::redis::process;
 pub const SMALL: usize = 256 << 10;
 /// A limit that has room for the largest reply.
 const AMPLE: usize = 256 << 20;
+/// The number of [windows](Budget::window) in a small budget, which is the default limit on connections.
+const WINDOWS: usize = 1024;
+const WINDOW_MIN: usize = 64 << 10;
 /// The last reply on an evicted connection. Its code is not `OVERLOADED`, which promises that nothing was applied.
 pub const EVICTED: &str = "UNKNOWN clients use too much of this node's memory, so it is closing this connection; \
                            unanswered commands may have been applied. Use smaller commands, pipelines and \
@@ -50,6 +53,12 @@ impl Budget {
 
     pub fn new(max: usize) -> Arc<Budget> {
         Arc::new(Budget { max, ledger: Mutex::default() })
+    }
+
+    /// Returns the amount of input that a connection may have in flight, and may read ahead while it waits for the
+    /// node. With a small budget, pipelines must wait in their sockets, or a few dozen of them would exhaust it.
+    pub fn window(&self) -> usize {
+        if self.max < AMPLE { (self.max / WINDOWS).max(WINDOW_MIN) } else { usize::MAX }
     }
 
     /// Opens the account of connection `number`.

@@ -263,8 +263,9 @@ impl Connection {
     fn ahead_max(&self) -> usize {
         match self.long_pipeline {
             _ if !self.session.is_known() => STRANGER_MAX,
-            Some(_) if !self.output.is_empty() => PIPELINE_MAX,
-            _ => AHEAD_MAX,
+            _ if self.output.is_empty() => AHEAD_MAX.min(self.session.window()),
+            Some(_) => PIPELINE_MAX,
+            None => AHEAD_MAX,
         }
     }
 

@@ -85,6 +85,8 @@ pub struct Session {
     open: usize,
     /// The number of keys accessed by the tasks that have started since the session last had no request in flight.
     touched: usize,
+    /// The input consumed since the session last had no request in flight, in bytes.
+    consumed: usize,
     /// The requests that the current call to [`Session::feed`] has started but not yet sent.
     batch: Vec<Asked>,
     /// The number of requests in the previous batch. The next batch is likely to be the same size.
@@ -124,6 +126,7 @@ impl Session {
             keys: Keys::default(),
             open: 0,
             touched: 0,
+            consumed: 0,
             batch: Vec::new(),
             batched: 0,
             needed: 1,
@@ -152,6 +155,11 @@ impl Session {
             if self.open >= depth || self.pending.is_heavy() || self.waits_for_all && self.open > 0 {
                 break;
             }
+            if self.open == 0 {
+                self.consumed = 0;
+            } else if self.consumed >= self.window() {
+                break;
+            }
             self.waits_for_all = false;
             let rest = &input[used..];
             if rest.len() < self.needed {
@@ -178,6 +186,7 @@ impl Session {
                         commands += 1;
                     }
                     used += bytes;
+                    self.consumed = self.consumed.saturating_add(bytes);
                     self.needed = 1;
                 }
                 Err(ProtocolError(why)) => {
@@ -220,6 +229,11 @@ impl Session {
     /// Updates this connection's entry in `CLIENT LIST`.
     fn show(&self) {
         self.server.roll.note(self.number, &self.called, &self.user, self.dialect);
+    }
+
+    /// See [`Budget::window`](crate::real::redis::budget::Budget::window).
+    pub fn window(&self) -> usize {
+        self.server.budget.window()
     }
 
     pub fn account(&self) -> &Arc<Account> {

@@ -293,6 +293,20 @@ fn many_deep_pipelines_complete_with_no_rejected_requests() {
 }
 
 #[test]
+fn a_small_budget_limits_the_bytes_in_flight() {
+    let mut bench = Bench::new();
+    bench.session.server.budget = crate::real::redis::budget::Budget::new(64 << 20);
+    let line = format!("GET {}\r\n", "k".repeat(1018));
+    let input = line.repeat(100);
+    for _ in 0..2 {
+        assert_eq!(bench.session.feed(input.as_bytes(), 0), 64 << 10);
+        assert_eq!(bench.session.feed(input.as_bytes(), 0), 0);
+        bench.asked().into_iter().for_each(|(_, ticket)| bench.deliver(ticket, "v"));
+        bench.output();
+    }
+}
+
+#[test]
 fn a_closed_connection_releases_its_share_of_the_inbox() {
     let (inbox, mut outlet) = inbox::new();
     let mut leave = || {
