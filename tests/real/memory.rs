@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use crate::admin::{get, served};
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
 const VALUE: usize = 100_000;
@@ -89,4 +90,16 @@ fn watched_keys_count() {
     let keys: Vec<String> = (0..300).map(|number| format!("strong:{number:01000}")).collect();
     client.insist(&[vec!["WATCH"], keys.iter().map(String::as_str).collect()].concat());
     assert!(node.info("mem_clients_normal") > 300_000);
+}
+
+#[test]
+fn the_metrics_count_evictions() {
+    let (scratch, ports) = (Scratch::new(), free_ports(3));
+    let (mut node, http) = served(&scratch, "n", &ports, &ports[1..2], "limits.clients_bytes_max = 2097152");
+    node.start();
+    let mut client = node.connect();
+    client.insist(&["SET", "large", &"x".repeat(VALUE)]);
+    client.send(&repeated("MGET", "large", 30));
+    assert_evicted(client);
+    assert!(get(http, "/metrics", "").1.contains("\nkvnode_clients_evicted_total 1\n"));
 }

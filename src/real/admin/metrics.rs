@@ -132,6 +132,9 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     let rebuilding = u8::from(status.rebuilding);
     out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
     out.gauge("clients", "The number of client connections.", now.clients);
+    let help = "The connections that the process has closed to stay within limits.clients_bytes_max.";
+    out.describe("clients_evicted_total", "counter", help);
+    out.value("clients_evicted_total", "", now.evictions);
 }
 
 fn slots(out: &mut Metrics, report: &Report) {

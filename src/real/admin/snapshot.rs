@@ -27,6 +27,8 @@ pub struct Snapshot {
     pub memory: Option<u64>,
     /// The number of client connections.
     pub clients: usize,
+    /// The number of connections that the process has closed for holding too much memory.
+    pub evictions: u64,
 }
 
 /// The latest snapshot and its timestamp.
@@ -63,8 +65,8 @@ impl Camera {
         let data = self.data.clone();
         let measuring = tokio::task::spawn_blocking(move || (size(&data), process::resident_bytes()));
         let (disk, memory) = timeout(PATIENCE, measuring).await.ok()?.ok()?;
-        let snapshot =
-            Arc::new(Snapshot { report: *report, disk, memory, clients: self.server.roll.count() });
+        let (clients, evictions) = (self.server.roll.count(), self.server.budget.evictions());
+        let snapshot = Arc::new(Snapshot { report: *report, disk, memory, clients, evictions });
         *latest = Some((Instant::now(), snapshot.clone()));
         Some(snapshot)
     }
