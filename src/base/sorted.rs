@@ -15,5 +15,5 @@ mod set;
 mod tests;
 
 pub use map::{MapEntry, SortedMap};
-pub use order::OrderBy;
+pub use order::{OrderBy, byte_order};
 pub use set::SortedSet;

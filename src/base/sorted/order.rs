@@ -28,6 +28,30 @@ impl<T> OrderBy<T> for [T] {
     }
 }
 
+/// Returns the positions of `strings` in the order of a stable sort.
+///
+/// Integers compare much faster than strings, so this function sorts by the eight bytes that follow the common prefix,
+/// and compares whole strings only to break ties.
+pub fn byte_order(strings: &[&[u8]]) -> Vec<usize> {
+    let mut prefix = strings.first().copied().unwrap_or_default();
+    for string in strings {
+        if !string.starts_with(prefix) {
+            prefix = &prefix[..prefix.iter().zip(*string).take_while(|(one, other)| one == other).count()];
+        }
+    }
+    let key = |(at, string): (usize, &&[u8])| {
+        let byte = |offset: usize| string.get(prefix.len() + offset).copied().unwrap_or(0);
+        (u128::from(u64::from_be_bytes(core::array::from_fn(byte))) << 64) | at as u128
+    };
+    let position = |key: &u128| *key as u64 as usize;
+    let mut keys: Vec<u128> = strings.iter().enumerate().map(key).collect();
+    keys.sort_unstable();
+    for tied in keys.chunk_by_mut(|one, next| one >> 64 == next >> 64).filter(|tied| tied.len() > 1) {
+        tied.order_by_key(|key| strings[position(key)]);
+    }
+    keys.iter().map(position).collect()
+}
+
 /// A slice and its comparison, without their types.
 trait Sortable {
     fn compare(&self, one: usize, other: usize) -> Ordering;

@@ -8,7 +8,7 @@ use core::ops::Bound::{Excluded, Included, Unbounded};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{OrderBy, SortedMap, SortedSet};
+use super::{OrderBy, SortedMap, SortedSet, byte_order};
 use crate::base::checksum::state_hash;
 
 type Maps = (SortedMap<u16, u16>, BTreeMap<u16, u16>);
@@ -82,5 +82,16 @@ proptest! {
         expected.sort_by_key(|item| item.0);
         items.order_by_key(|item| item.0);
         prop_assert_eq!(items, expected);
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_byte_order_is_that_of_a_stable_sort(prefix in 0..12usize, ends in vec(vec(0..2u8, 0..12), 0..40)) {
+        let owned: Vec<Vec<u8>> = ends.iter().map(|end| [&[255; 12][..prefix], end].concat()).collect();
+        let strings: Vec<&[u8]> = owned.iter().map(Vec::as_slice).collect();
+        let mut expected: Vec<usize> = (0..strings.len()).collect();
+        expected.order_by_key(|&at| strings[at]);
+        prop_assert_eq!(byte_order(&strings), expected);
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
-use crate::base::sorted::{OrderBy, SortedSet};
+use crate::base::sorted::{OrderBy, SortedSet, byte_order};
 use crate::causal::siblings::{SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{Holds, Kind, TypedPart};
@@ -83,11 +83,15 @@ impl Leaf {
     /// integer and the counter. If one client assigns text while another increments the counter, the text wins.
     fn all(parts: &[&TypedPart], assigned: Option<&[u8]>) -> Vec<Leaf> {
         let parts = || parts.iter().copied();
-        // Each concurrent addition of the same member leaves its own part, so the members must be deduplicated.
-        let members: SortedSet<&Bytes> = parts().filter_map(TypedPart::member).collect();
+        let members: Vec<&Bytes> = parts().filter_map(TypedPart::member).collect();
         let mut all = Vec::new();
         if !members.is_empty() {
-            all.push(Leaf::Set(members.into_iter().cloned().collect()));
+            let names: Vec<&[u8]> = members.iter().map(|member| &member[..]).collect();
+            let mut sorted: Vec<Bytes> =
+                byte_order(&names).into_iter().map(|at| members[at].clone()).collect();
+            // Each concurrent addition of the same member leaves its own part.
+            sorted.dedup();
+            all.push(Leaf::Set(sorted));
         }
         let register = parts().filter_map(|part| Some((part.stamp, part.dot, part.assigned()?))).max();
         let register = register.map(|(_, _, value)| value);
@@ -160,15 +164,26 @@ impl<V: Value> SiblingsOf<V> {
         match holds {
             Holds::Plain => None,
             Holds::Leaf(_) => self.leaves(None).into_iter().next().map(View::Leaf),
-            Holds::Map => {
-                let sorted = self.sorted_by_field();
-                let fields = fields(&sorted).filter_map(|(field, parts)| Some((field?, parts)));
-                let leaves = fields.flat_map(|(field, parts)| {
-                    Leaf::all(parts, None).into_iter().map(move |leaf| (field.clone(), leaf))
-                });
-                Some(View::Map(leaves.collect()))
+            Holds::Map => Some(View::Map(self.map_entries())),
+        }
+    }
+
+    fn map_entries(&self) -> Vec<(Bytes, Leaf)> {
+        let named = self.parts().iter().filter_map(|part| Some((part.field.as_deref()?, part)));
+        let (names, parts): (Vec<&[u8]>, Vec<&TypedPart>) = named.unzip();
+        let sorted: Vec<&TypedPart> = byte_order(&names).into_iter().map(|at| parts[at]).collect();
+        let mut entries = Vec::with_capacity(sorted.len());
+        for (field, parts) in fields(&sorted).filter_map(|(field, parts)| Some((field?, parts))) {
+            // Nearly every field is a single assignment, which leaves nothing to resolve.
+            if let [only] = parts
+                && let Some(value) = only.assigned()
+            {
+                entries.push((field.clone(), Leaf::Register(value.clone())));
+            } else {
+                entries.extend(Leaf::all(parts, None).into_iter().map(|leaf| (field.clone(), leaf)));
             }
         }
+        entries
     }
 
     fn sorted_by_field(&self) -> Vec<&TypedPart> {
