@@ -138,7 +138,7 @@ impl Siblings {
     }
 
     /// Applies edits to the key as a client sees it at `now`: without expired data, and without values that a later
-    /// delete or a later, expired value hides.
+    /// delete or a later, expired value hides. After an error, the caller must discard the siblings.
     pub fn edit_at(&mut self, write: Write, edits: &[Edit], now: WallTime) -> Result<Edited, EditError> {
         if matches!(edits, [Edit { update: Update::Expire(_), .. }]) && !self.exists(now) {
             // The siblings and tombstones stay, because a delete may need its tombstone for a second round.
@@ -147,10 +147,10 @@ impl Siblings {
             self.remember(write, dot, 1, Replaced::Seen(0));
             return Ok(Edited { dot, result: 0 });
         }
-        let is_hidden = self.is_live(now) && !self.exists(now);
+        let is_hidden = !self.versions().is_empty() && self.is_live(now) && !self.exists(now);
         self.remove_expired(write, now);
         self.drop_versions(|_| is_hidden);
-        self.edit(write, edits)
+        self.edit_in_place(write, edits)
     }
 
     /// Removes the data that has expired by `now`, so that the next edit does not build on it.

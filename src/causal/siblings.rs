@@ -608,7 +608,10 @@ impl Siblings {
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));
         self.versions.order_by_key(Version::dot);
         let late: Vec<TypedPart> = other.parts.iter().filter(|part| self.has_missed(part)).cloned().collect();
-        self.parts.retain(|part| stays(part.dot, &other.parts, &other.clock) || other.has_missed(part));
+        let mut theirs = other.parts.as_slice();
+        self.parts.retain(|part| {
+            stays(part.dot, seek(&mut theirs, part.dot), &other.clock) || other.has_missed(part)
+        });
         self.parts.extend(late);
         self.parts.extend(news(&other.parts, &self.clock).cloned());
         self.parts.order_by_key(TypedPart::dot);
@@ -629,6 +632,12 @@ fn by_dot<T: Dotted>(all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
 
 fn holds<T: Dotted>(all: &[T], dot: Dot) -> bool {
     all.binary_search_by_key(&dot, T::dot).is_ok()
+}
+
+/// Skips the items before `dot` and returns the next one, if any. For ascending dots, this saves a search per dot.
+fn seek<'a, T: Dotted>(rest: &mut &'a [T], dot: Dot) -> &'a [T] {
+    *rest = &rest[rest.iter().take_while(|one| one.dot() < dot).count()..];
+    rest.get(..1).unwrap_or_default()
 }
 
 /// Returns whether the dots are strictly ascending and covered by the clock.

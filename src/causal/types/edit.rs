@@ -163,36 +163,48 @@ impl Siblings {
     /// Applies the edits atomically: either all of them take effect or none does. Edits replace only locally stored
     /// parts, so they need no context.
     pub fn edit(&mut self, write: Write, edits: &[Edit]) -> Result<Edited, EditError> {
-        assert!(!edits.is_empty(), "a request must have at least one edit");
         let mut next = self.clone();
-        next.drop_idle_expiry();
-        edits.iter().filter(|edit| edit.counts()).for_each(|edit| next.renew_cleared(write, &edit.field));
+        let edited = next.edit_in_place(write, edits)?;
+        *self = next;
+        Ok(edited)
+    }
+
+    /// Like [`Siblings::edit`], but makes no copy. After an error, the caller must discard the siblings.
+    pub(in crate::causal) fn edit_in_place(
+        &mut self,
+        write: Write,
+        edits: &[Edit],
+    ) -> Result<Edited, EditError> {
+        assert!(!edits.is_empty(), "a request must have at least one edit");
+        let replaceable = self.parts().iter().filter(|part| !part.is_of_counter());
+        let before: Vec<Dot> = replaceable.map(|part| part.dot).collect();
+        self.drop_idle_expiry();
+        edits.iter().filter(|edit| edit.counts()).for_each(|edit| self.renew_cleared(write, &edit.field));
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
-        let mut result = -next.clear_counters(write, edits);
+        let mut result = -self.clear_counters(write, edits);
         for (at, edit) in edits.iter().enumerate() {
             // An edit with the same field and type as the previous edit needs no separate check.
             if at == 0 || !edit.is_like(&edits[at - 1]) {
-                next.admit(edit)?;
+                self.admit(edit)?;
             }
-            let (left, changed) = next.apply(write, edit)?;
+            let (left, changed) = self.apply(write, edit)?;
             // A removal adds no part, but it still gets a dot, which is recorded only in the clock. As a result, the
             // nth dot corresponds to the nth edit every time the request is attempted.
-            dot = left.unwrap_or_else(|| next.number(write));
+            dot = left.unwrap_or_else(|| self.number(write));
             result = if edit.counts() { changed } else { result.saturating_add(changed) };
         }
         // The coordinator of the next edit may not know that this one has emptied the key.
         if edits.iter().any(Edit::removes) {
-            next.drop_idle_expiry();
+            self.drop_idle_expiry();
         }
-        next.drop_superseded_records();
-        next.drop_tombstones();
-        let is_gone =
-            |part: &TypedPart| next.parts().binary_search_by_key(&part.dot, |held| held.dot).is_err();
-        let took = self.parts().iter().any(|part| !part.is_of_counter() && is_gone(part));
+        self.drop_superseded_records();
+        self.drop_tombstones();
+        // Both lists are sorted by dot, so one pass is enough.
+        let mut after = self.parts().iter();
+        let took = !before.iter().all(|&held| after.any(|part| part.dot == held));
         let replaced = if took { Replaced::Held } else { Replaced::Nothing };
-        next.remember(write, dot, edits.len() as u64, replaced);
-        *self = next;
+        self.remember(write, dot, edits.len() as u64, replaced);
         Ok(Edited { dot, result })
     }
 
