@@ -290,7 +290,7 @@ impl Clock {
 
 /// The encoding is that of the fields in order: two lists of dots, and the floor.
 impl Clock {
-    fn write_integers(&self, writer: &mut IntegerWriter) {
+    pub fn write_integers(&self, writer: &mut IntegerWriter) {
         for dots in [self.entries(), self.cloud()] {
             writer.put([dots.len() as u64]);
             dots.iter().for_each(|dot| dot.write_integers(writer));

@@ -159,7 +159,7 @@ impl Dot {
     /// Encodes the dot. The counter's fields are small numbers, so encoding them separately takes fewer bytes than
     /// encoding the whole counter.
     #[inline(always)]
-    pub(super) fn write_integers(self, writer: &mut IntegerWriter) {
+    pub fn write_integers(self, writer: &mut IntegerWriter) {
         let (Actor { node, epoch }, (count, series)) = (self.actor, self.in_series());
         writer.put([node.0, epoch.into(), series >> CHANCE_BITS, series % (1 << CHANCE_BITS), count]);
     }
