@@ -1,6 +1,8 @@
 use super::*;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, Generation};
+use crate::causal::types::edit::Update;
+use crate::node::identity::Memory;
 use crate::node::message::{Held, Message};
 use crate::node::request::Options;
 use crate::node::testing::{Bench, written};
@@ -279,6 +281,19 @@ fn query(coordinator: &mut Coordinator, bench: &mut Bench, key: &Bytes) -> (OpId
     });
     let sent = bench.sent();
     (op_of(&sent[0].1), sent.iter().map(|(node, _)| *node).collect())
+}
+
+#[test]
+fn an_edit_is_passed_on_instead_of_parked_once_its_slot_is_incomplete() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    (bench.shared.config.limits.grouped_bytes, bench.shared.config.limits.edits_in_flight) = (0, 1);
+    let key = bench.key(true);
+    let add = || Command::Edit { edits: [Edit { field: None, update: Update::Add("member".into()) }].into() };
+    begin(&mut coordinator, &mut bench, &key, add());
+    assert_eq!(bench.sent().len(), 2);
+    bench.shared.identity.memory = Memory::Less { since: bench.shared.identity.generation };
+    begin(&mut coordinator, &mut bench, &key, add());
+    assert!(matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]));
 }
 
 #[test]

@@ -84,8 +84,11 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        if let Some(queue) =
-            self.groups.queue_for(request, consistency, ctx).filter(|_| obstacle(replica).is_none())
+        // `resume` hands back an edit that this node cannot coordinate. If it were parked again, two such edits would
+        // wake each other for ever within one step.
+        if let Some(queue) = self.groups.queue_for(request, consistency, ctx)
+            && obstacle(replica).is_none()
+            && replica.completeness.is_complete(route.slot, ctx)
         {
             ctx.fact(Fact::EditParked);
             queue.push_back(self.questions.park(asker, route, request, consistency, ctx));
