@@ -9,6 +9,7 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::ballot::RegisterBallot;
 use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
+use crate::member::view::ClusterView;
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
@@ -90,6 +91,21 @@ impl<'a> Look<'a> {
     /// Returns whether `node` has fallen silent and has not responded since.
     pub fn is_in_doubt(self, node: NodeId) -> bool {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
+    }
+
+    /// Returns whether `node` is unlikely to respond in time for a request.
+    pub fn is_overdue(self, node: NodeId, now: Instant) -> bool {
+        let (life, timeout) = (self.view().generation(node), self.config().consistency.timeout);
+        self.shared.responses.is_overdue(node, life, timeout, now)
+    }
+
+    pub fn view(self) -> &'a ClusterView {
+        self.cluster.view()
+    }
+
+    /// Returns whether this node knows that no sweep has passed its series.
+    pub fn is_sure_of_series(self) -> bool {
+        self.at.replica.numbering.is_current()
     }
 
     /// Returns whether this node knows of `node`.

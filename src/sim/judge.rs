@@ -8,7 +8,7 @@
 //! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
 //! - The [`protocol`] check compares what each node tells its peers with what is on its disk.
-//! - A [`rehearsal`] puts a copy of one node through crashes and disk faults.
+//! - A [`rehearsal`] puts a copy of one node through crashes and disk faults. A [`challenge`] sends it awkward frames.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
@@ -27,6 +27,7 @@ pub mod adversary;
 pub mod audit;
 pub mod budget;
 pub mod chain;
+pub mod challenge;
 pub mod changes;
 pub mod check;
 pub mod cost;

@@ -14,6 +14,7 @@ use std::format;
 
 use crate::base::checksum::{checksum, mix};
 use crate::base::rng::{Ppm, Stream};
+use crate::sim::judge::challenge;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::rehearsal::script::Rehearsal;
 use crate::sim::judge::rehearsal::understudy::Cut;
@@ -46,6 +47,12 @@ impl Rehearsals {
             (draw % (1_000_000 * (before + 1)) < self.share.0.into()).then_some((host, fact, draw))
         });
         let Some((host, fact, draw)) = drawn else { return };
+        if let Err(Cut::Failed(kind, deed)) = challenge::pose(world, host, Stream::new(draw, "challenge", 0))
+        {
+            let text = format!("in a challenge, a copy of n{} at {} {deed}", host + 1, world.now());
+            self.finding = Some(Finding::new(kind, text).on_host(host).at(world.now()));
+            return;
+        }
         let Some(mut script) = Rehearsal::new(world, host, Stream::new(draw, "rehearsal", 0)) else { return };
         match script.perform() {
             Ok(()) => self.completed += 1,

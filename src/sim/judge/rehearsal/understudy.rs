@@ -6,11 +6,12 @@ use std::vec::Vec;
 
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
+use crate::disk::{FileKind, SyncTarget};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::open::OpenError;
-use crate::node::outbox::Outbox;
+use crate::node::outbox::{Outbox, Reply};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::disk::Unsynced;
 use crate::sim::world::host::{Host, Then};
@@ -31,6 +32,7 @@ pub struct Understudy {
     pub host: Host,
     /// The frames that the node has sent since the list was last emptied.
     pub sent: Vec<Message>,
+    pub replies: Vec<Reply>,
     pending: Vec<Then>,
     out: Outbox,
 }
@@ -47,7 +49,8 @@ impl Understudy {
         pending.extend(own.map(Then::Input));
         (host.impairments, host.doomed) = Default::default();
         host.busy_until = host.busy_until.max(now);
-        let mut copy = Understudy { host, sent: Vec::new(), pending, out: Outbox::default() };
+        let mut copy =
+            Understudy { host, sent: Vec::new(), replies: Vec::new(), pending, out: Outbox::default() };
         copy.end_faults();
         copy
     }
@@ -75,19 +78,52 @@ impl Understudy {
             if self.pending.is_empty() {
                 break;
             }
-            match self.pending.swap_remove(draws.below(self.pending.len() as u64) as usize) {
-                Then::Input(input) => self.give(input)?,
-                Then::Slice(job, _) => self.pending.push(self.host.slice(job)),
-                Then::Sync { sync, .. } => self.pending.push(self.host.synced(sync)),
-            }
+            self.perform(draws.below(self.pending.len() as u64) as usize)?;
         }
+        Ok(())
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    fn is_log_sync(&self, action: &Then) -> bool {
+        let Then::Sync { sync, .. } = *action else { return false };
+        matches!(self.host.sync_target(sync), Some(SyncTarget::File(file)) if file.kind == FileKind::Wal)
+    }
+
+    pub fn syncs_log(&self) -> bool {
+        self.pending.iter().any(|action| self.is_log_sync(action))
+    }
+
+    /// Performs all actions except the sync of the log.
+    pub fn overtake_log(&mut self) -> Result<(), Cut> {
+        for _ in 0..ACTIONS_MAX {
+            let Some(at) = self.pending.iter().position(|action| !self.is_log_sync(action)) else { break };
+            self.perform(at)?;
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, at: usize) -> Result<(), Cut> {
+        match self.pending.swap_remove(at) {
+            Then::Input(input) => self.give(input)?,
+            Then::Slice(job, _) => self.pending.push(self.host.slice(job)),
+            Then::Sync { sync, .. } => self.pending.push(self.host.synced(sync)),
+        }
+        Ok(())
+    }
+
+    /// Lets `span` pass on the node's clock without running the node.
+    pub fn suspend(&mut self, span: Duration) -> Result<(), Cut> {
+        let Host { clock, busy_until, .. } = &mut self.host;
+        *busy_until = clock.when(clock.read(*busy_until).mono + span).ok_or(Cut::Excused)?;
         Ok(())
     }
 
     /// Lets `span` pass on the node's clock in one leap, and completes the work that has become due.
     pub fn sleep(&mut self, span: Duration, draws: &mut Stream) -> Result<(), Cut> {
-        let Host { clock, busy_until, .. } = &mut self.host;
-        *busy_until = clock.when(clock.read(*busy_until).mono + span).ok_or(Cut::Excused)?;
+        self.suspend(span)?;
         self.give(Input::Wake)?;
         self.work(ACTIONS_MAX, draws)
     }
@@ -125,6 +161,7 @@ impl Understudy {
             self.crash(Unsynced::Torn);
             return Ok(());
         }
+        self.replies.append(&mut out.replies);
         self.sent.extend(out.sends.drain(..).map(|send| send.message));
         self.pending.extend(out.syncs.drain(..).map(|request| self.host.sync(request)));
         for (id, job) in out.jobs.drain(..) {

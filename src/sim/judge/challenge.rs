@@ -1,0 +1,23 @@
+//! Challenges: the judge plays the peers and clients of an isolated copy of a node, and checks one rule at a time.
+//!
+//! Many safeguards matter only if a frame is very late, or if it reaches a node at an awkward moment. A world rarely
+//! produces such a frame, and another safeguard usually hides the result. A challenge makes the frame up, and the world
+//! supplies the state of the [candidate]. A challenge that does not apply to that state ends without a verdict.
+
+pub mod candidate;
+pub mod forwards;
+
+use std::vec::Vec;
+
+use crate::base::rng::Stream;
+use crate::sim::judge::challenge::candidate::{Candidate, Challenge};
+use crate::sim::judge::rehearsal::understudy::Cut;
+use crate::sim::world::World;
+
+/// Draws a challenge for a copy of the node on `host`.
+pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
+    let mut all: Vec<Challenge> = Vec::new();
+    all.extend(forwards::ALL);
+    let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
+    challenge(&mut Candidate::new(world, host, draws)?)
+}
