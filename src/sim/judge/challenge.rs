@@ -6,6 +6,7 @@
 
 pub mod candidate;
 pub mod forwards;
+pub mod members;
 pub mod sweeps;
 
 use std::vec::Vec;
@@ -20,6 +21,7 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     let mut all: Vec<Challenge> = Vec::new();
     all.extend(forwards::ALL);
     all.extend(sweeps::ALL);
+    all.extend(members::ALL);
     let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
     challenge(&mut Candidate::new(world, host, draws)?)
 }
