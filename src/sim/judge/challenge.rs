@@ -7,6 +7,7 @@
 pub mod candidate;
 pub mod forwards;
 pub mod members;
+pub mod queries;
 pub mod sweeps;
 
 use std::vec::Vec;
@@ -22,6 +23,7 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     all.extend(forwards::ALL);
     all.extend(sweeps::ALL);
     all.extend(members::ALL);
+    all.extend(queries::ALL);
     let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
     challenge(&mut Candidate::new(world, host, draws)?)
 }
