@@ -8,6 +8,7 @@ pub mod candidate;
 pub mod forwards;
 pub mod members;
 pub mod queries;
+pub mod routes;
 pub mod sweeps;
 
 use std::vec::Vec;
@@ -24,6 +25,7 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     all.extend(sweeps::ALL);
     all.extend(members::ALL);
     all.extend(queries::ALL);
+    all.extend(routes::ALL);
     let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
     challenge(&mut Candidate::new(world, host, draws)?)
 }
