@@ -5,6 +5,7 @@
 //! supplies the state of the [candidate]. A challenge that does not apply to that state ends without a verdict.
 
 pub mod candidate;
+pub mod disks;
 pub mod forwards;
 pub mod members;
 pub mod queries;
@@ -26,6 +27,7 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     all.extend(members::ALL);
     all.extend(queries::ALL);
     all.extend(routes::ALL);
+    all.extend(disks::ALL);
     let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
     challenge(&mut Candidate::new(world, host, draws)?)
 }
