@@ -5,6 +5,7 @@
 //! supplies the state of the [candidate]. A challenge that does not apply to that state ends without a verdict.
 
 pub mod candidate;
+pub mod copies;
 pub mod disks;
 pub mod forwards;
 pub mod members;
@@ -28,6 +29,7 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     all.extend(queries::ALL);
     all.extend(routes::ALL);
     all.extend(disks::ALL);
+    all.extend(copies::ALL);
     let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
     challenge(&mut Candidate::new(world, host, draws)?)
 }
