@@ -7,6 +7,7 @@
 //! - [`claims`]: a node's gossip tells the truth about its hints, and no node declares another down on its own.
 //! - [`floors`]: a sweep ends only if every replica has every older write, and no replica then forgets one.
 //! - [`losses`]: a node with a new disk waits for the data, and peers help a node to recognise an old disk.
+//! - [`identifiers`]: a node reuses no ballot or tag, and no actor whose writes it may have lost.
 //!
 //! It also compares what a node does with what the other nodes have told it:
 //!
@@ -27,6 +28,7 @@ pub mod claims;
 pub mod counters;
 pub mod floors;
 pub mod handoffs;
+pub mod identifiers;
 pub mod layouts;
 pub mod losses;
 pub mod own_writes;
@@ -45,6 +47,7 @@ use std::vec::Vec;
 
 use self::claims::Claims;
 use self::floors::Floors;
+use self::identifiers::Identifiers;
 use self::losses::Losses;
 use self::replies::Replies;
 use self::subject::Subject;
@@ -75,6 +78,7 @@ pub struct Protocol {
     claims: Claims,
     floors: Floors,
     losses: Losses,
+    identifiers: Identifiers,
     stages: Stages,
     transfers: Transfers,
     layouts: LayoutRules,
@@ -94,6 +98,7 @@ impl Protocol {
             claims: Claims::new(hosts),
             floors,
             losses,
+            identifiers: Identifiers::default(),
             stages,
             transfers,
             layouts,
@@ -116,6 +121,19 @@ impl Protocol {
         if stable.is_stopped() || self.broken >= FINDINGS_MAX {
             return;
         }
+        let reused = self.identifiers.observe(observation, world);
+        self.report(reused);
+        self.apply_rules(observation, world, ghost, stable);
+    }
+
+    /// Applies the rules from which a node with a damaged disk is exempt.
+    fn apply_rules(
+        &mut self,
+        observation: &Observation,
+        world: &World,
+        ghost: &Ghost,
+        stable: &StableStorage,
+    ) {
         let subject = |host| Subject::on(host, world, ghost, stable);
         let floor = |host: usize| world.hosts()[host].node.as_ref().map_or(0, Core::floor);
         let placement = |host: usize| world.hosts()[host].node.as_ref().and_then(Core::placement);
