@@ -18,12 +18,14 @@
 //!
 //! If the scenario asks for [transcripts](transcript), the check also sees what each node receives:
 //!
+//! - [`admission`]: a joining node hears from an earlier member before it trusts its series.
 //! - [`own_writes`]: a restarted node consults the other replicas before it continues with an actor.
 //! - [`requests`]: the outcome of a request follows from the responses that its coordinator has received.
 //!
 //! A node is exempt while its disk is damaged. All nodes are exempt once a second cluster has been founded, because
 //! dots and series then lose their meaning.
 
+pub mod admission;
 pub mod claims;
 pub mod counters;
 pub mod floors;
@@ -45,6 +47,7 @@ pub mod writes;
 use std::format;
 use std::vec::Vec;
 
+use self::admission::Admission;
 use self::claims::Claims;
 use self::floors::Floors;
 use self::identifiers::Identifiers;
@@ -85,6 +88,7 @@ pub struct Protocol {
     reads: SloppyReads,
     own_writes: Vec<OwnWrites>,
     requests: Requests,
+    admissions: Vec<Admission>,
     frames: u64,
     broken: u8,
     findings: Findings,
@@ -105,6 +109,7 @@ impl Protocol {
             reads,
             own_writes: std::vec![OwnWrites::default(); hosts],
             requests: Requests::new(hosts),
+            admissions: std::vec![Admission::default(); hosts],
             frames: 0,
             broken: 0,
             findings,
@@ -200,6 +205,7 @@ impl Protocol {
         let placement = node.and_then(Core::placement);
         self.replies.started(host);
         self.requests.forget(host);
+        self.admissions[host] = Admission::default();
         self.transfers.started(host);
         self.stages.started(host);
         self.transfers.adopted(host, placement);
@@ -215,6 +221,7 @@ impl Protocol {
         let Some(node) = node else {
             self.requests.forget(host);
             self.own_writes[host] = OwnWrites::default();
+            self.admissions[host] = Admission::unobserved();
             return None;
         };
         // A node ignores the members that a forced layout has removed, but does not report that it does.
@@ -222,6 +229,7 @@ impl Protocol {
             .requests
             .step(step, self.floors.highest(), &node)
             .filter(|_| !node.world.scenario().may_force());
+        let finding = self.admissions[host].step(step, &node).or(finding);
         self.own_writes[host].step(step, &node).or(finding)
     }
 
