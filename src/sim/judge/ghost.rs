@@ -333,6 +333,7 @@ impl Ghost {
                 let node = world.hosts()[number].id();
                 placement.is_none_or(|placement| placement.owns(node, slot_of(key)))
                     && !leavers.contains(&number)
+                    && (instead.is_none() || !has_given_up(&world.hosts()[number], key, placement))
                     && departing.is_none_or(|placement| placement.keeps(node, slot_of(key)))
             };
             let mut is_readable = |number| {
@@ -395,6 +396,13 @@ fn with_unknown(history: &[Operation], is_lost: impl Fn(&Operation) -> bool) -> 
     let mut kept = history.to_vec();
     kept.iter_mut().filter(|write| is_lost(write)).for_each(|write| write.result = End::Unknown);
     Cow::Owned(kept)
+}
+
+/// Returns whether `host` has ceased to be a replica of `key` under layouts that are newer than the `known` ones. All
+/// running nodes may have been restored from old copies, and a stopped node then knows better.
+fn has_given_up(host: &Host, key: &[u8], known: Option<&Placement>) -> bool {
+    let layouts = host.placement.as_ref().zip(known);
+    layouts.is_some_and(|(own, known)| !own.owns(host.id(), slot_of(key)) && supersedes(own, known))
 }
 
 /// Returns whether a new replica has received a key and then lost it to damage. The replica does not fetch the key
