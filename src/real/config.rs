@@ -205,7 +205,6 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
         join.map_or_else(|| refuse(field, "auto, manual or spare"), Ok)
     })?;
     replication(&mut node, &file.replication)?;
-    limits(&mut node, &file.limits)?;
     timing(&mut node, &file.timing)?;
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let mut redis = Settings { syncs, ..Settings::default() };
@@ -221,6 +220,8 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
     members::default_host(&mut node, members, &data);
+    memtable::fit(&mut node, memtable::memory_share(members));
+    limits(&mut node, &file.limits)?;
     storage(&mut node, &file.storage, &data, members)?;
 
     // The core checks that the settings are mutually consistent.
@@ -373,7 +374,6 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
     // had in memory: two memtables, each of which can grow to twice its size while flushes are behind.
     node.storage.reserve_bytes = (5 * node.storage.memtable_bytes).min(1 << 30);
-    node.storage.cache_bytes = node.storage.cache_bytes.min(memtable::cache_bytes_max(members));
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
 
@@ -457,6 +457,7 @@ mod tests {
         let mut defaults = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
         defaults.storage.memtable_bytes = memtable::default_bytes(Path::new("d"), 1);
         defaults.storage.reserve_bytes = 5 * defaults.storage.memtable_bytes;
+        memtable::fit(&mut defaults, memtable::memory_share(1));
         defaults.value_max = VALUE_USUAL_MAX;
         defaults.clients = Some(Address("127.0.0.1:1".into()));
         assert_eq!(config.node, defaults);

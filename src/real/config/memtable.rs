@@ -1,11 +1,12 @@
-//! The default sizes of a real node's memtable and table cache.
+//! The default sizes of a real node's memtable and other large buffers.
 //!
 //! A large memtable makes writes faster, because compaction rewrites each entry less often. However, the disk reserve
 //! is five times the size of the memtable, and a small file system cannot spare that much space. (The core's own
-//! default is smaller, so that short simulations still flush.) Both sizes also shrink if memory is short.
+//! default is smaller, so that short simulations still flush.) All sizes also shrink if memory is short.
 
 use std::path::{self, Path};
 
+use crate::node::config::Config;
 use crate::real::redis::process;
 
 /// The default size on a file system with at least 4 GiB per member, in bytes.
@@ -22,6 +23,9 @@ const OTHER_BYTES: u64 = 128 << 20;
 const MEMORY_RATIO: u64 = 12;
 /// The minimum ratio of a member's memory to its default cache size.
 const CACHE_RATIO: u64 = 16;
+/// The minimum ratio of the remaining memory to the default limit on hints. Hints are on disk, but their index is in
+/// memory, where a small hint takes about three times its stored size.
+const HINTS_RATIO: u64 = 8;
 
 /// Returns the default size for `members` members that share the directory `data`, which need not exist yet.
 pub fn default_bytes(data: &Path, members: u16) -> u64 {
@@ -33,12 +37,15 @@ pub fn default_bytes(data: &Path, members: u16) -> u64 {
     for_share(bytes / u64::from(members)).min(for_memory(memory_share(members)))
 }
 
-/// Returns the largest default cache size that each of `members` members can afford.
-pub fn cache_bytes_max(members: u16) -> u64 {
-    (memory_share(members) / CACHE_RATIO).max(SMALL_BYTES)
+/// Lowers the other defaults to what a member with `memory` bytes can afford.
+pub fn fit(node: &mut Config, memory: u64) {
+    node.storage.cache_bytes = node.storage.cache_bytes.min((memory / CACHE_RATIO).max(SMALL_BYTES));
+    let hints = (memory.saturating_sub(OTHER_BYTES) / HINTS_RATIO).max(SMALL_BYTES);
+    node.limits.hints_bytes_max = hints.min(node.limits.hints_bytes_max as u64) as usize;
 }
 
-fn memory_share(members: u16) -> u64 {
+/// Returns the memory that each of `members` members may use, in bytes.
+pub fn memory_share(members: u16) -> u64 {
     process::allowed_bytes().unwrap_or(u64::MAX) / u64::from(members)
 }
 
@@ -54,6 +61,23 @@ fn for_share(bytes: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::{Address, ClusterId};
+
+    /// Returns the defaults for a range of memory sizes.
+    fn fitted() -> [Config; 5] {
+        [0, 256 << 20, 512 << 20, 1 << 30, u64::MAX].map(|memory| {
+            let mut node = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
+            fit(&mut node, memory);
+            assert!(node.validate().is_ok());
+            node
+        })
+    }
+
+    #[test]
+    fn a_small_container_gets_a_small_cache_and_keeps_few_hints() {
+        assert_eq!(fitted().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 32]);
+        assert_eq!(fitted().map(|node| node.limits.hints_bytes_max >> 20), [8, 16, 48, 112, 256]);
+    }
 
     #[test]
     fn a_small_container_gets_a_small_memtable() {
