@@ -26,6 +26,10 @@ const CACHE_RATIO: u64 = 16;
 /// The minimum ratio of the remaining memory to the default limit on hints. Hints are on disk, but their index is in
 /// memory, where a small hint takes about three times its stored size.
 const HINTS_RATIO: u64 = 8;
+/// The minimum ratio of a member's memory to the data that it refetches for a damaged table.
+const REFETCH_RATIO: u64 = 4;
+/// The lowest limit on that data that the core accepts, in bytes.
+const REFETCH_MIN: u64 = 64 << 20;
 
 /// Returns the default size for `members` members that share the directory `data`, which need not exist yet.
 pub fn default_bytes(data: &Path, members: u16) -> u64 {
@@ -42,6 +46,8 @@ pub fn fit(node: &mut Config, memory: u64) {
     node.storage.cache_bytes = node.storage.cache_bytes.min((memory / CACHE_RATIO).max(SMALL_BYTES));
     let hints = (memory.saturating_sub(OTHER_BYTES) / HINTS_RATIO).max(SMALL_BYTES);
     node.limits.hints_bytes_max = hints.min(node.limits.hints_bytes_max as u64) as usize;
+    let refetch = (memory / REFETCH_RATIO).max(REFETCH_MIN);
+    node.limits.refetch_memory = refetch.min(node.limits.refetch_memory as u64) as usize;
 }
 
 /// Returns the memory that each of `members` members may use, in bytes.
@@ -71,6 +77,11 @@ mod tests {
             assert!(node.validate().is_ok());
             node
         })
+    }
+
+    #[test]
+    fn a_refetch_fits_into_a_small_container() {
+        assert_eq!(fitted().map(|node| node.limits.refetch_memory >> 20), [64, 64, 128, 256, 256]);
     }
 
     #[test]
