@@ -398,11 +398,11 @@ fn with_unknown(history: &[Operation], is_lost: impl Fn(&Operation) -> bool) -> 
     Cow::Owned(kept)
 }
 
-/// Returns whether `host` has ceased to be a replica of `key` under layouts that are newer than the `known` ones. All
-/// running nodes may have been restored from old copies, and a stopped node then knows better.
+/// Returns whether `host` has ceased to be a replica of `key` under layouts that are newer than the `known` ones. Such
+/// layouts exist if all running nodes have been restored from old copies.
 fn has_given_up(host: &Host, key: &[u8], known: Option<&Placement>) -> bool {
     let layouts = host.placement.as_ref().zip(known);
-    layouts.is_some_and(|(own, known)| !own.owns(host.id(), slot_of(key)) && supersedes(own, known))
+    layouts.is_some_and(|(newest, known)| !newest.owns(host.id(), slot_of(key)) && supersedes(newest, known))
 }
 
 /// Returns whether a new replica has received a key and then lost it to damage. The replica does not fetch the key
