@@ -58,8 +58,6 @@ const OUTPUT_MAX: usize = 1 << 20;
 pub const STRANGER_MAX: usize = 16 << 10;
 /// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
-/// For this delay, a large command counts as one more write per this many bytes.
-const WRITE_BYTES: usize = 16 << 10;
 /// The maximum number of [`Turns`] lanes that a transaction holds from start to end. A transaction with more would keep
 /// many unrelated commands waiting.
 const LANES_HELD_MAX: usize = 16;
@@ -189,9 +187,6 @@ impl Session {
                     }
                     used += bytes;
                     self.consumed = self.consumed.saturating_add(bytes);
-                    if self.writes > 0 {
-                        self.writes = self.writes.saturating_add((bytes / WRITE_BYTES) as u32);
-                    }
                     self.needed = 1;
                 }
                 Err(ProtocolError(why)) => {
@@ -257,7 +252,7 @@ impl Session {
     }
 
     /// Returns how long to wait before reading more input from this client. The delay is zero as long as the node's
-    /// disk keeps up. Otherwise, it is proportional to the number and size of the writes since the last call.
+    /// disk keeps up. Otherwise, it is proportional to the number of writes started since the last call.
     pub fn rest(&mut self) -> Duration {
         let writes = core::mem::take(&mut self.writes);
         if writes == 0 { Duration::ZERO } else { self.server.rest().saturating_mul(writes).min(REST_MAX) }

@@ -293,18 +293,6 @@ fn many_deep_pipelines_complete_with_no_rejected_requests() {
 }
 
 #[test]
-fn a_slow_disk_delays_a_large_write_longer() {
-    let mut bench = Bench::new();
-    bench.outlet.set_rest(Duration::from_millis(1));
-    let delays = [("a", 10_000), ("b", 3 * WRITE_BYTES)].map(|(key, size)| {
-        let command = format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${size}\r\n{}\r\n", "v".repeat(size));
-        assert_eq!(bench.session.feed(command.as_bytes(), 0), command.len());
-        bench.session.rest().as_millis()
-    });
-    assert_eq!(delays, [1, 4]);
-}
-
-#[test]
 fn a_small_budget_limits_the_bytes_in_flight() {
     let mut bench = Bench::new();
     bench.session.server.budget = crate::real::redis::budget::Budget::new(64 << 20);
