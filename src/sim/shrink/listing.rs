@@ -267,6 +267,7 @@ mod tests {
         let mix = "mix = { get = 5, update = 5, put = 5, add = 2, delete = 2, recreate = 2, stale = 2, incr = 2, \
                    sadd = 4, srem = 3, clash = 2, expire = 3, strong = 4 }";
         let text = include_str!("../../../tests/sim/small.toml")
+            .replace("[run]", "[run]\nheal_every = '0s'")
             .replace("[clients]", &["[clients]\n", mix].concat());
         let text =
             text.lines().filter(|line| !line.starts_with("mix = { get = 50")).collect::<Vec<_>>().join("\n");
