@@ -234,10 +234,9 @@ impl Context<'_> {
         }
     }
 
-    /// Sends a request whose reply must carry `tag`, unless the recipient's version is unknown.
+    /// Sends a request whose reply must carry `tag`.
     pub fn send_tagged(&mut self, to: NodeId, tag: OpId, request: Exchange) {
-        let tag = Some(tag).filter(|_| self.view.version(to).is_some());
-        self.send(to, Message::tagged(tag, request));
+        self.send(to, Message::tagged(Some(tag), request));
     }
 
     /// Sends a request again in case it was lost, unless it [may still be queued](crate::node::resends).

@@ -200,6 +200,18 @@ mod tests {
     use crate::node::testing::{Bench, written};
     use crate::repair::refetch::Content;
 
+    /// A reply without the tag would be ignored.
+    #[test]
+    fn a_request_has_a_tag_even_if_the_peer_has_sent_no_frame_yet() {
+        let (mut bench, peer) = (Bench::new(2), NodeId(2));
+        let placement = bench.placement.clone();
+        bench.view.note_version(peer, None);
+        let mut comparison = bench.act(|replica, ctx| Comparison::new(2, &placement, replica, ctx));
+        bench.act(|replica, ctx| comparison.round(&placement, replica, ctx));
+        let sent = bench.sent();
+        assert!(matches!(sent[..], [(_, Message::Tagged(tag, _))] if tag::is_for(tag, peer)), "{sent:?}");
+    }
+
     #[test]
     fn a_fetch_counts_once_it_is_durable_and_only_if_its_source_could_read_everything() {
         for is_intact in [true, false] {
