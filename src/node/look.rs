@@ -256,6 +256,7 @@ impl<'a> Look<'a> {
     /// Checks the inexpensive invariants that hold between steps. The simulator calls this after every step.
     pub fn invariants(self) -> Result<(), Broken> {
         holds(self.shared.own.is_empty(), "a node's messages to itself are delivered within the same step")?;
+        self.shared.timers.invariants()?;
         self.at.invariants(self.shared.timers.ops())?;
         self.cluster.invariants()
     }

@@ -1,6 +1,7 @@
 //! The node's deadlines. The driver needs only the earliest one.
 
 use crate::base::id::OpId;
+use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
@@ -10,6 +11,10 @@ use crate::node::config::Config;
 const CATCH_UP: Duration = Duration::from_millis(250);
 /// The delay of a heartbeat from which the process counts as having been suspended, rather than busy.
 const SUSPENDED: Duration = Duration::from_secs(1);
+/// A step may fire this many timers, plus [`BURST_PER_TIMER`] for each pending one. A timer may set another for the
+/// same instant, as when one parked edit wakes the next, but only a loop should get this far.
+const BURST_BASE: usize = 1024;
+const BURST_PER_TIMER: usize = 16;
 
 /// The work that is due at a deadline. Each timer belongs to one mechanism. Timers with the same deadline fire in
 /// declaration order.
@@ -91,6 +96,17 @@ impl Timer {
     }
 }
 
+/// The series of timers that one step fires.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Burst {
+    #[default]
+    Complete,
+    /// This many more timers may fire.
+    Left(usize),
+    /// The step has left due timers to the next one.
+    CutShort,
+}
+
 /// The deadlines, in several queues. Each kind of operation timer has its own queue. Timers of the same kind have
 /// similar durations, so they are usually inserted and removed at the ends of their queue.
 #[derive(Clone, Debug, Default, Hash)]
@@ -100,6 +116,7 @@ pub struct Timers {
     is_beating: bool,
     /// When the process last resumed, and for how long it had been suspended.
     resumed: Option<(Instant, Duration)>,
+    burst: Burst,
 }
 
 impl Timers {
@@ -181,13 +198,25 @@ impl Timers {
 
     /// Removes and returns the earliest timer that is due at `now`. Cleanups wait if another input follows: on a slow
     /// disk, a step of a cleanup outlasts its pause, so every input would otherwise have to wait for another step.
+    ///
+    /// A step calls this until it returns `None`, which it does even if timers keep setting each other. The clock
+    /// stands still during a step, so no timeout would end such a loop.
     pub fn pop_due(&mut self, now: Instant, is_followed: bool) -> Option<Timer> {
+        let burst = core::mem::take(&mut self.burst);
         if self.fronts().all(|entry| entry.0 > now) {
             return None;
         }
         let is_ready = |entry: &&(Instant, Timer)| !(is_followed && entry.1.is_cleanup());
         let fronts = self.queues.iter().filter_map(|queue| queue.keys().find(is_ready));
         let &(at, timer) = fronts.filter(|entry| entry.0 <= now).min()?;
+        let left = match burst {
+            Burst::Left(left) => left,
+            _ => BURST_BASE + BURST_PER_TIMER * self.queues.iter().map(SortedQueue::len).sum::<usize>(),
+        };
+        self.burst = left.checked_sub(1).map_or(Burst::CutShort, Burst::Left);
+        if self.burst == Burst::CutShort {
+            return None;
+        }
         self.cancel(at, timer);
         if timer == Timer::Heartbeat
             && core::mem::replace(&mut self.is_beating, true)
@@ -196,6 +225,10 @@ impl Timers {
             self.resumed = Some((now, now.since(at)));
         }
         Some(timer)
+    }
+
+    pub fn invariants(&self) -> Result<(), Broken> {
+        holds(self.burst != Burst::CutShort, "timers do not keep setting each other within one step")
     }
 
     /// If the process has just resumed, returns for at least how long it was suspended.
@@ -239,6 +272,33 @@ mod tests {
         assert_eq!(beat(6_000, 6_500), [None; 3], "a busy node");
         let span = Some(Duration::from_secs(3));
         assert_eq!(beat(7_000, 10_000), [span, span, None]);
+    }
+
+    /// Fires timers as a step does. The first `chain` of them each set another for the same instant.
+    fn step(timers: &mut Timers, chain: usize) -> usize {
+        let mut fired = 0;
+        while let Some(timer) = timers.pop_due(Instant(1), false) {
+            fired += 1;
+            if fired <= chain {
+                timers.set(Instant(1), timer);
+            }
+        }
+        fired
+    }
+
+    #[test]
+    fn a_loop_of_timers_ends_the_step_and_violates_an_invariant() {
+        let mut timers = Timers::default();
+        timers.set(Instant(1), Timer::Late(OpId(1)));
+        assert!(step(&mut timers, 10_000) < 10_000 && timers.invariants().is_err());
+        assert_eq!((step(&mut timers, 0), timers.invariants()), (1, Ok(())), "no timer is lost");
+    }
+
+    #[test]
+    fn a_backlog_of_timers_is_not_a_loop() {
+        let mut timers = Timers::default();
+        (0..2_000).for_each(|op| timers.set(Instant(1), Timer::Late(OpId(op))));
+        assert_eq!((step(&mut timers, 4_000), timers.invariants()), (6_000, Ok(())));
     }
 
     #[test]
