@@ -21,6 +21,7 @@ mod summary;
 mod sweep;
 mod terminal;
 mod typed;
+mod watchdog;
 
 use std::eprintln;
 use std::process::ExitCode;

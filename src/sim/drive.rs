@@ -1,7 +1,7 @@
 //! Drives a [`World`](crate::sim::world::World) from its first event to its verdict.
 //!
 //! - [`run`] executes the whole sequence: a phase with clients and faults, a calm phase in which the cluster recovers,
-//!   and the verdict. [`narrate`] describes a run event by event.
+//!   and the verdict. [`narrate`] describes a run event by event, and its [`pulse`] reveals an event that never ends.
 //! - [`heal`] periodically checks whether the cluster would recover if all faults ended; [`stuck`] explains why a
 //!   cluster does not recover.
 //! - [`service`] checks that a recovered cluster serves clients through every node, and [`cleanup`] that it frees the
@@ -16,6 +16,7 @@ pub mod difference;
 pub mod heal;
 pub mod narrate;
 pub mod operator;
+pub mod pulse;
 pub mod run;
 pub mod service;
 pub mod simulation;

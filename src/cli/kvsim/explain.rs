@@ -8,6 +8,7 @@ use std::{eprintln, format, fs};
 use super::load::Loaded;
 use super::parallel::{self, jobs, quietly};
 use super::typed::{Effort, Explain};
+use super::watchdog::watch;
 use super::{load, shrink, terminal};
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::explain::explanation::Explanation;
@@ -86,7 +87,8 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
 
 fn timed(loaded: &Loaded, seed: u64) -> (Ended, Setting) {
     let began = RealInstant::now();
-    let ended = run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {});
+    let ended =
+        watch(loaded, seed, || run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {}));
     let setting = loaded.setting(&ended, began);
     (ended, setting)
 }

@@ -15,6 +15,7 @@ use super::load::{self, Loaded};
 use super::parallel::jobs;
 use super::record::{Ops, Record};
 use super::typed::Replay;
+use super::watchdog::watch;
 use crate::base::sorted::{OrderBy, SortedMap};
 use crate::sim::drive::run;
 use crate::sim::report::json;
@@ -89,7 +90,9 @@ struct Replayed {
 }
 
 fn replay_one(loaded: &Loaded, regression: &Regression) -> Replayed {
-    let ended = run::run(loaded.scenario.clone(), regression.seed, false, &mut |_| {});
+    let ended = watch(loaded, regression.seed, || {
+        run::run(loaded.scenario.clone(), regression.seed, false, &mut |_| {})
+    });
     let now = Record::new(loaded, &ended);
     let as_expected = now.verdict == regression.verdict && !fails_another_check(&now, regression);
     let word = if as_expected { "ok  " } else { "FAIL" };

@@ -13,6 +13,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::record::Record;
 use super::typed::{Effort, Run};
+use super::watchdog::watch;
 use super::{load, save, shrink, terminal};
 use crate::sim::drive::narrate;
 use crate::sim::drive::run::{self, Ended};
@@ -31,10 +32,10 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     let mut progress = |world: &World| bar.set_position(world.now().0 / 1_000_000);
     let (scenario, twin) = (loaded.scenario.clone(), typed.check_determinism);
     let mut lines = typed.events.as_deref().map(Lines::create).transpose()?;
-    let ended = match &mut lines {
+    let ended = watch(&loaded, seed, || match &mut lines {
         None => run::run(scenario, seed, twin, &mut progress),
         Some(lines) => run::run_told(scenario, seed, twin, &mut progress, &mut |world| lines.tell(world)),
-    };
+    });
     let setting = loaded.setting(&ended, began);
     bar.finish_and_clear();
     if let Some(folder) = &typed.out {

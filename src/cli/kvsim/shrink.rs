@@ -19,6 +19,7 @@ use super::record::Record;
 use super::save;
 use super::terminal;
 use super::typed::{Effort, Shrink};
+use super::watchdog::watch;
 use crate::base::sorted::SortedMap;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::report::{failure, story, wrap};
@@ -44,7 +45,8 @@ pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
         )
     })?;
     let loaded = loaded.for_seed(seed)?;
-    let ended = run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {});
+    let ended =
+        watch(&loaded, seed, || run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {}));
     shrink_run(&loaded, &ended, &typed.effort, typed.json)?;
     Ok(0)
 }

@@ -18,6 +18,7 @@ use super::parallel::jobs;
 use super::record::Record;
 use super::summary::Summary;
 use super::typed::Seeds;
+use super::watchdog::watch;
 use super::{ci, compare, coverage, save};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::sim::drive::run;
@@ -201,7 +202,7 @@ fn run_all(
 fn run_one(loaded: &Loaded, seed: u64, twin: bool) -> Result<Line, String> {
     let loaded = loaded.for_seed(seed)?;
     let began = Instant::now();
-    let ended = run::run(loaded.scenario.clone(), seed, twin, &mut |_| {});
+    let ended = watch(&loaded, seed, || run::run(loaded.scenario.clone(), seed, twin, &mut |_| {}));
     let wall_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
     Ok(Line { record: Record::new(&loaded, &ended), wall_ns })
 }

@@ -8,6 +8,7 @@ use std::vec::Vec;
 
 use crate::base::checksum::state_hash;
 use crate::base::time::{Duration, Instant};
+use crate::sim::drive::pulse::Beat;
 use crate::sim::drive::{casualty, operator};
 use crate::sim::judge::Judge;
 use crate::sim::judge::adversary::Decision;
@@ -36,6 +37,7 @@ impl Simulation {
     /// Processes the next event. If the event would inject a fault that the judge forbids, the fault is refused.
     /// Returns `None` if no events remain.
     pub fn step(&mut self) -> Option<Step> {
+        let _beat = Beat::begin(self.world.events() + 1);
         if !self.judge.allows_next(&self.world) {
             self.world.refuse_next();
         }
