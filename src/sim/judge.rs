@@ -649,6 +649,10 @@ impl Judge {
         &self.hint_ledger
     }
 
+    pub fn rehearsals(&self) -> &Rehearsals {
+        &self.rehearsals
+    }
+
     pub fn protocol(&self) -> &Protocol {
         &self.protocol
     }

@@ -58,6 +58,18 @@ fn a_sweep_gives_the_same_result_with_any_number_of_threads() {
 }
 
 #[test]
+fn a_sweep_lists_the_challenges_that_never_applied() {
+    let folder = Folder::new("challenges");
+    let path = folder.0.join("alone.toml");
+    // Every challenge needs a peer.
+    let scenario = "cluster.nodes = 1\nrun = { duration = '1s', rehearse = '100%' }\nclients.count = 1";
+    fs::write(&path, scenario).expect("a file");
+    let (_, told) = sweep(&folder, "r.jsonl", &[text(&path), "--seeds", "1..2"]);
+    let (_, missed) = told.split_once("CHALLENGES NEVER REACHED").expect("a section");
+    assert!(kvsim::sim::judge::challenge::all().iter().all(|(name, _)| missed.contains(name)), "{told}");
+}
+
+#[test]
 fn a_variation_from_a_sweep_can_be_run_again_and_written_out() {
     let folder = Folder::new("vary");
     let [_, idle] = scenarios(&folder);

@@ -1,4 +1,4 @@
-//! Sweep coverage: the facts that occurred during a sweep, and the (fact, fault kind) pairs that occurred together.
+//! Sweep coverage: the facts, the challenges and the (fact, fault kind) pairs that a sweep reached.
 //!
 //! If a sweep stops reaching a rare code path, it still passes but proves less. CI therefore runs a fixed range of
 //! seeds and compares the resulting coverage with a checked-in baseline. The comparison fails if a fact or pair that is
@@ -16,6 +16,7 @@ use super::load;
 use super::record::Record;
 use crate::base::sorted::SortedMap;
 use crate::node::fact::Fact;
+use crate::sim::judge::challenge;
 use crate::sim::world::fault::FaultKind;
 
 /// A fact or pair is common if it occurred in at least this many runs. If a fact occurs in 16 runs per sweep on
@@ -31,6 +32,9 @@ pub(super) struct Coverage {
     facts: SortedMap<String, u64>,
     /// The number of runs in which each pair occurred, keyed by fault kind and then by fact.
     pairs: SortedMap<String, SortedMap<String, u64>>,
+    /// The number of runs in which each challenge reached a verdict, or `None` if no run has rehearsals.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    challenges: Option<SortedMap<String, u64>>,
 }
 
 impl Coverage {
@@ -40,6 +44,10 @@ impl Coverage {
             coverage.runs += 1;
             for fact in &record.facts {
                 *coverage.facts.entry(fact.clone()).or_default() += 1;
+            }
+            if let Some(names) = &record.challenges {
+                let counts = coverage.challenges.get_or_insert_default();
+                names.iter().for_each(|name| *counts.entry(name.clone()).or_default() += 1);
             }
             for (kind, facts) in &record.met {
                 let pairs = coverage.pairs.entry(kind.clone()).or_default();
@@ -51,6 +59,15 @@ impl Coverage {
 
     pub fn facts_missed(&self) -> Vec<&'static str> {
         Fact::ALL.iter().map(|fact| fact.name()).filter(|name| !self.facts.contains_key(*name)).collect()
+    }
+
+    pub fn challenges_missed(&self) -> Vec<&'static str> {
+        let Some(reached) = &self.challenges else { return Vec::new() };
+        challenge::all()
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(|name| !reached.contains_key(*name))
+            .collect()
     }
 
     /// Returns, for each kind of fault, the facts that never coincided with it.
@@ -73,7 +90,7 @@ impl Coverage {
         Vec::from([format!("{reached} of {all} reached; use --json to list the rest")])
     }
 
-    /// Returns the facts and pairs that are common in `self` but do not occur at all in `now`.
+    /// Returns the facts, challenges and pairs that are common in `self` but do not occur at all in `now`.
     fn lost(&self, now: &Coverage) -> Vec<String> {
         let common = |counts: &SortedMap<String, u64>| {
             counts
@@ -88,7 +105,9 @@ impl Coverage {
             let is_lost = move |fact: &String| met.is_none_or(|met| !met.contains_key(fact));
             common(facts).into_iter().filter(is_lost).map(move |fact| format!("{fact} during {kind}"))
         });
-        facts.chain(pairs).collect()
+        let is_lost = |name: &String| now.challenges.as_ref().is_none_or(|now| !now.contains_key(name));
+        let challenges = self.challenges.iter().flat_map(common).filter(is_lost);
+        facts.chain(challenges.map(|name| format!("the challenge {name}"))).chain(pairs).collect()
     }
 }
 
@@ -119,7 +138,12 @@ mod tests {
 
     fn coverage(count: u64) -> Coverage {
         let facts = SortedMap::from([(String::from("member_down"), count)]);
-        Coverage { runs: 100, pairs: SortedMap::from([(String::from("crash"), facts.clone())]), facts }
+        Coverage {
+            runs: 100,
+            pairs: SortedMap::from([(String::from("crash"), facts.clone())]),
+            facts,
+            challenges: None,
+        }
     }
 
     #[test]
@@ -128,6 +152,15 @@ mod tests {
         assert_eq!(coverage(COMMON).lost(&nothing), ["member_down", "member_down during crash"]);
         assert!(coverage(COMMON - 1).lost(&nothing).is_empty());
         assert!(coverage(COMMON).lost(&coverage(1)).is_empty());
+    }
+
+    #[test]
+    fn a_challenge_that_no_longer_applies_is_missed_and_lost() {
+        let only = |name: &str| Coverage { challenges: Some([(name.into(), COMMON)].into()), ..coverage(1) };
+        let (before, now) = (only("forwards.late"), only("disks.slow_log"));
+        assert_eq!(before.lost(&now), ["the challenge forwards.late"]);
+        let is_missed = |it: Coverage| it.challenges_missed().contains(&"forwards.late");
+        assert_eq!([before, now, coverage(1)].map(is_missed), [false, true, false]);
     }
 
     #[test]

@@ -42,6 +42,9 @@ pub(super) struct Record {
     pub costs: SortedMap<String, u64>,
     /// For each kind of fault, the facts that occurred during or shortly after a fault of that kind.
     pub met: SortedMap<String, Vec<String>>,
+    /// The challenges that reached a verdict, or `None` if the scenario poses none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub challenges: Option<Vec<String>>,
     pub faults: SortedMap<String, Fault>,
     pub replay: String,
 }
@@ -70,6 +73,7 @@ impl Record {
         let failed = ended.checks.iter().filter(|check| !check.ok);
         let facts =
             || world.facts().filter(|fact| fact.1 > 0).map(|(fact, count)| (fact.name().into(), count));
+        let challenges = ended.judge.rehearsals().challenges();
         Record {
             scenario: loaded.path.display().to_string(),
             seed: ended.seed,
@@ -85,6 +89,7 @@ impl Record {
             counts: facts().collect(),
             costs: costs(ended),
             met: met(world),
+            challenges: challenges.map(|names| names.iter().map(|&name| name.into()).collect()),
             faults: faults.collect(),
             replay: loaded.replay_line(ended),
         }

@@ -42,6 +42,8 @@ struct Object<'a> {
     events: u64,
     scenarios: Vec<Part<'a>>,
     facts_never_reached: Vec<&'static str>,
+    /// The challenges that never reached a verdict. Empty if no run has rehearsals.
+    challenges_never_reached: Vec<&'static str>,
     /// For each kind of fault, the facts that never occurred during or shortly after a fault of that kind.
     pairs_never_reached: SortedMap<&'static str, Vec<&'static str>>,
     runs: Vec<&'a Record>,
@@ -109,6 +111,7 @@ impl Summary {
             events: self.records().map(|record| record.events).sum(),
             scenarios: self.scenarios.iter().map(|source| self.part(source)).collect(),
             facts_never_reached: coverage.facts_missed(),
+            challenges_never_reached: coverage.challenges_missed(),
             pairs_never_reached: coverage.pairs_missed(),
             runs: self.records().collect(),
         }
@@ -150,6 +153,7 @@ impl Summary {
         };
         let facts = if object.seeds == 0 { Vec::new() } else { wrapped(&object.facts_never_reached) };
         section("FACTS NEVER REACHED", facts);
+        section("CHALLENGES NEVER REACHED", wrapped(&object.challenges_never_reached));
         section("PAIRS OF FAULT AND FACT", self.coverage().told());
         let idle = object.scenarios.iter().flat_map(|part| {
             part.faults_never_effective.iter().map(|kind| format!("{}: {kind}", part.scenario))

@@ -20,8 +20,7 @@ use crate::sim::judge::challenge::candidate::{Candidate, Challenge};
 use crate::sim::judge::rehearsal::understudy::Cut;
 use crate::sim::world::World;
 
-/// Draws a challenge for a copy of the node on `host`.
-pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
+pub fn all() -> Vec<Challenge> {
     let mut all: Vec<Challenge> = Vec::new();
     all.extend(forwards::ALL);
     all.extend(sweeps::ALL);
@@ -30,6 +29,11 @@ pub fn pose(world: &World, host: usize, mut draws: Stream) -> Result<(), Cut> {
     all.extend(routes::ALL);
     all.extend(disks::ALL);
     all.extend(copies::ALL);
-    let challenge = *draws.pick(&all).ok_or(Cut::Excused)?;
-    challenge(&mut Candidate::new(world, host, draws)?)
+    all
+}
+
+/// Draws a challenge for a copy of the node on `host`, and returns its name and its result.
+pub fn pose(world: &World, host: usize, mut draws: Stream) -> (&'static str, Result<(), Cut>) {
+    let (name, script) = *draws.pick(&all()).expect("there are challenges");
+    (name, Candidate::new(world, host, draws).and_then(|mut it| script(&mut it)))
 }

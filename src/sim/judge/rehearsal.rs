@@ -14,6 +14,7 @@ use std::format;
 
 use crate::base::checksum::{checksum, mix};
 use crate::base::rng::{Ppm, Stream};
+use crate::base::sorted::SortedSet;
 use crate::sim::judge::challenge;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::rehearsal::script::Rehearsal;
@@ -26,13 +27,14 @@ pub struct Rehearsals {
     share: Ppm,
     seed: u64,
     completed: u64,
+    challenges: SortedSet<&'static str>,
     /// The first failure, which ends the rehearsals.
     finding: Option<Finding>,
 }
 
 impl Rehearsals {
     pub fn new(share: Ppm, seed: u64) -> Rehearsals {
-        Rehearsals { share, seed, completed: 0, finding: None }
+        Rehearsals { share, seed, completed: 0, challenges: SortedSet::new(), finding: None }
     }
 
     /// Holds a rehearsal if the last event has drawn one. Rare facts get nearly as many rehearsals as common ones. The
@@ -47,8 +49,11 @@ impl Rehearsals {
             (draw % (1_000_000 * (before + 1)) < self.share.0.into()).then_some((host, fact, draw))
         });
         let Some((host, fact, draw)) = drawn else { return };
-        if let Err(Cut::Failed(kind, deed)) = challenge::pose(world, host, Stream::new(draw, "challenge", 0))
-        {
+        let (name, result) = challenge::pose(world, host, Stream::new(draw, "challenge", 0));
+        if result != Err(Cut::Excused) {
+            self.challenges.insert(name);
+        }
+        if let Err(Cut::Failed(kind, deed)) = result {
             let text = format!("in a challenge, a copy of n{} at {} {deed}", host + 1, world.now());
             self.finding = Some(Finding::new(kind, text).on_host(host).at(world.now()));
             return;
@@ -63,6 +68,11 @@ impl Rehearsals {
                 self.finding = Some(Finding::new(kind, text).on_host(host).at(now));
             }
         }
+    }
+
+    /// Returns the challenges that have reached a verdict, or `None` if the scenario poses none.
+    pub fn challenges(&self) -> Option<&SortedSet<&'static str>> {
+        (self.share > Ppm::NEVER).then_some(&self.challenges)
     }
 
     pub fn check(&self) -> Option<Check> {

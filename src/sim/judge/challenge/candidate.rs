@@ -25,7 +25,8 @@ use crate::sim::judge::rehearsal::understudy::{Cut, Understudy};
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 
-pub type Challenge = fn(&mut Candidate) -> Result<(), Cut>;
+/// A challenge's name in reports, and its script.
+pub type Challenge = (&'static str, fn(&mut Candidate) -> Result<(), Cut>);
 
 /// The timeout of a challenge's requests.
 pub const TIMEOUT: Duration = Duration::from_secs(1);

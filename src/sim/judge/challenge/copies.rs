@@ -10,7 +10,8 @@ use crate::ring::token::slot_of;
 use crate::sim::judge::challenge::candidate::{Candidate, Challenge, demand, given, written};
 use crate::sim::judge::rehearsal::understudy::Cut;
 
-pub const ALL: [Challenge; 2] = [overtaken_hint, overtaken_increment];
+pub const ALL: [Challenge; 2] =
+    [("copies.overtaken_hint", overtaken_hint), ("copies.overtaken_increment", overtaken_increment)];
 
 fn overtaken_hint(it: &mut Candidate) -> Result<(), Cut> {
     let (key, (value, _)) = (it.own_key()?, written(it.write()));

@@ -16,7 +16,11 @@ use crate::sim::world::disk::{DiskFault, Unsynced};
 use crate::sim::world::host::Host;
 use crate::storage::{self, Engine};
 
-pub const ALL: [Challenge; 3] = [short_of_space, slow_log, torn_group];
+pub const ALL: [Challenge; 3] = [
+    ("disks.short_of_space", short_of_space),
+    ("disks.slow_log", slow_log),
+    ("disks.torn_group", torn_group),
+];
 
 /// The largest memtable that a challenge fills, in bytes.
 const MEMTABLE_MAX: u64 = 32 << 10;

@@ -17,7 +17,12 @@ use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::rehearsal::understudy::Cut;
 use crate::sim::scenario::swarm::draws::percent;
 
-pub const ALL: [Challenge; 4] = [late, while_the_disk_hangs, across_generations, from_a_crash_loop];
+pub const ALL: [Challenge; 4] = [
+    ("forwards.late", late),
+    ("forwards.while_the_disk_hangs", while_the_disk_hangs),
+    ("forwards.across_generations", across_generations),
+    ("forwards.from_a_crash_loop", from_a_crash_loop),
+];
 
 fn forwarding(it: &mut Candidate, request: Request) -> Forwarding {
     let (life, zone) = (it.node().sender().generation, it.copy.host.site().zone.clone());

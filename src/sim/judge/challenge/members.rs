@@ -15,7 +15,12 @@ use crate::sim::scenario::swarm::draws::percent;
 use crate::sim::world::disk::DiskFault;
 use crate::storage::Position;
 
-pub const ALL: [Challenge; 4] = [accused, own_echo, suspended, entrusted];
+pub const ALL: [Challenge; 4] = [
+    ("members.accused", accused),
+    ("members.own_echo", own_echo),
+    ("members.suspended", suspended),
+    ("members.entrusted", entrusted),
+];
 
 /// Only a higher generation refutes an accusation against a later run, so even a full disk is no excuse.
 fn accused(it: &mut Candidate) -> Result<(), Cut> {

@@ -19,7 +19,8 @@ use crate::sim::judge::challenge::candidate::{
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::rehearsal::understudy::Cut;
 
-pub const ALL: [Challenge; 2] = [stale_copy, awkward_answers];
+pub const ALL: [Challenge; 2] =
+    [("queries.stale_copy", stale_copy), ("queries.awkward_answers", awkward_answers)];
 
 /// Returns a key that the candidate shares with the peer, which it expects to respond.
 fn shared_key(it: &mut Candidate) -> Result<Bytes, Cut> {

@@ -12,8 +12,12 @@ use crate::sim::judge::challenge::candidate::{CLIENT, Candidate, Challenge, TIME
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::rehearsal::understudy::Cut;
 
-pub const ALL: [Challenge; 4] =
-    [peer_stops, coordinator_times_out, listing_after_a_silence, outdated_proposer];
+pub const ALL: [Challenge; 4] = [
+    ("routes.peer_stops", peer_stops),
+    ("routes.coordinator_times_out", coordinator_times_out),
+    ("routes.listing_after_a_silence", listing_after_a_silence),
+    ("routes.outdated_proposer", outdated_proposer),
+];
 
 /// Returns a key that the peer replicates and the candidate does not.
 fn foreign_key(it: &mut Candidate) -> Result<Bytes, Cut> {

@@ -20,8 +20,14 @@ use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::rehearsal::understudy::Cut;
 use crate::sim::scenario::swarm::draws::percent;
 
-pub const ALL: [Challenge; 6] =
-    [left_behind, future_floor, old_actors, late_repair, former_member, late_proposal];
+pub const ALL: [Challenge; 6] = [
+    ("sweeps.left_behind", left_behind),
+    ("sweeps.future_floor", future_floor),
+    ("sweeps.old_actors", old_actors),
+    ("sweeps.late_repair", late_repair),
+    ("sweeps.former_member", former_member),
+    ("sweeps.late_proposal", late_proposal),
+];
 
 /// Returns a write by `actor` in the series before `series`.
 fn write_before(series: u32, actor: Actor) -> Result<(Siblings, Dot), Cut> {

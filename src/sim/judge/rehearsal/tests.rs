@@ -40,6 +40,7 @@ fn a_correct_node_passes_and_the_world_is_unaffected() {
     let (with, without) = (simulation("100%", 1_500), simulation("0%", 1_500));
     let rehearsals = &with.judge.rehearsals;
     assert!(rehearsals.finding.is_none() && rehearsals.completed >= 10, "{rehearsals:?}");
+    assert!(!rehearsals.challenges.is_empty() && without.judge.rehearsals.challenges().is_none());
     assert_eq!(without.judge.rehearsals.check(), None);
     assert_eq!(state_hash(&with.world.hosts()), state_hash(&without.world.hosts()));
 }
