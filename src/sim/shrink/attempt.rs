@@ -35,6 +35,8 @@ pub struct Seen {
     pub finding: Option<Finding>,
     /// The time at which the run ended.
     pub end: Instant,
+    /// The cost of the run, in events.
+    pub events: u64,
     /// Whether a healed copy failed, rather than the run itself.
     pub is_in_copy: bool,
     /// The client and start time of each operation that did not succeed.
@@ -54,6 +56,7 @@ impl Seen {
         Some(Seen {
             finding,
             end: ended.world.now(),
+            events: cost(ended),
             is_in_copy: ended.failed_in_copy(),
             failed,
             obstacle: None,

@@ -37,6 +37,9 @@ const EVENTS_TO_REWRITE: u64 = 10_000;
 /// already been reduced. The first is larger because shrinking a large plan piece by piece takes many long runs.
 const EVENTS_TO_FIND: u64 = 3_000_000;
 const EVENTS_TO_FIND_AGAIN: u64 = 400_000;
+/// Until there is a first plan, each kind of guess may cost as much as this many whole runs. Guesses are meant to save
+/// long runs, but the full budgets would pay for shrinking a short run piece by piece.
+const RUNS_TO_GUESS: u64 = 32;
 /// The number of random candidates tried between budget checks.
 const BATCH: usize = 128;
 /// Proposals with more operations than this are slow to run, so they are tried only after the random variants.
@@ -77,6 +80,8 @@ pub struct Shrinker<'a> {
     events: u64,
     /// The number of random candidates generated so far.
     sampled: u64,
+    /// The part of [`EVENTS_TO_FIND`] that is left to the next search among variants.
+    deferred: u64,
     /// The other failures encountered during the search, with their counts.
     pub met: SortedMap<Failure, u64>,
     runner: Runner,
@@ -95,7 +100,20 @@ impl<'a> Shrinker<'a> {
     ) -> Shrinker<'a> {
         let (missed, met) = Default::default();
         let best = Plan { table: Table::new(), timing: None, seed: 0, redraw: Redraw::Usual };
-        Shrinker { failure, best, seen, missed, runs: 0, events: 0, sampled: 0, met, runner, search, tell }
+        Shrinker {
+            failure,
+            best,
+            seen,
+            missed,
+            runs: 0,
+            events: 0,
+            sampled: 0,
+            deferred: 0,
+            met,
+            runner,
+            search,
+            tell,
+        }
     }
 
     /// Finds the initial plan: part of the listed run if possible, otherwise the whole run. Returns false if even the
@@ -112,10 +130,15 @@ impl<'a> Shrinker<'a> {
             return Ok(self.adopt(2, 0, &whole)?.is_some());
         }
         let focus = Focus::new(listed, &self.seen, &self.failure);
-        Ok(self.focus(&focus, ..=SMALL)?
-            || self.vary(listed, EVENTS_TO_FIND)?
-            || self.focus(&focus, SMALL + 1..)?
-            || self.adopt(2, 0, &whole)?.is_some())
+        let [to_focus, to_find] =
+            [EVENTS_TO_FOCUS, EVENTS_TO_FIND].map(|most| most.min(RUNS_TO_GUESS * self.seen.events));
+        if self.focus(&focus, ..=SMALL, to_focus)? || self.vary(listed, to_find)? {
+            return Ok(true);
+        }
+        self.deferred = EVENTS_TO_FIND - to_find;
+        Ok(self.focus(&focus, SMALL + 1.., to_focus)?
+            || self.adopt(2, 0, &whole)?.is_some()
+            || self.vary(listed, 0)?)
     }
 
     /// Shrinks the plan until it is 1-minimal.
@@ -204,7 +227,7 @@ impl<'a> Shrinker<'a> {
             if size(&self.best) == before {
                 return Ok(());
             }
-            self.focus(&Focus::new(&self.best, &self.seen, &self.failure), ..)?;
+            self.focus(&Focus::new(&self.best, &self.seen, &self.failure), .., EVENTS_TO_FOCUS)?;
         }
     }
 
@@ -251,19 +274,21 @@ impl<'a> Shrinker<'a> {
 
     /// Tries the proposals whose operation count is within `sizes`. Returns whether any of them fails in the same
     /// way.
-    fn focus(&mut self, focus: &Focus, sizes: impl RangeBounds<usize>) -> Progress<bool> {
-        let budget = (EVENTS_TO_FOCUS / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
+    fn focus(&mut self, focus: &Focus, sizes: impl RangeBounds<usize>, budget: u64) -> Progress<bool> {
+        let budget = (budget / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
         let numbers = focus.sized(sizes);
         Ok(self.adopt(numbers.len(), budget, &|place| focus.plan(numbers[place]))?.is_some())
     }
 
     /// Tries random variants of the plan. Returns whether any of them fails in the same way. If the failure is an
     /// exceeded limit, no variants are tried, because limits apply only to the scenario's own schedule.
+    /// Any deferred events are added to the `budget`.
     fn vary(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
         if self.failure.is_over_limit() {
             return Ok(false);
         }
         let variants = Variants::new(plan, &self.seen, &self.failure);
+        let budget = budget + mem::take(&mut self.deferred);
         self.sample(budget, &|number| variants.plan(number))
     }
 
@@ -373,5 +398,46 @@ impl<'a> Shrinker<'a> {
         self.rewrite(2, &|best, number| rewrite::renamed(best, number == 0))?;
         let units = [100_000, 10_000, 1_000, 100, 10].map(Duration::from_micros);
         self.rewrite(units.len(), &|best, number| rewrite::rounded(best, units[number]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::cell::RefCell;
+
+    use super::*;
+    use crate::base::time::Instant;
+    use crate::sim::scenario::verdict::Verdict;
+
+    /// Returns the numbers of batches of variants before and after the whole run is tried, if nothing ever fails.
+    fn batches(events: u64) -> Vec<usize> {
+        let counts = RefCell::new(Vec::new());
+        let search = |count: usize, _: &(dyn Fn(usize) -> Tried + Sync)| {
+            counts.borrow_mut().push(count);
+            let miss = Miss { identity: 0, events: EVENTS_TO_FIND / 10, failure: None };
+            Some(Vec::from([Tried { misses: [miss].into(), found: None }]))
+        };
+        let (check, kind) = ("durable".into(), "dropped".into());
+        let failure = Failure { verdict: Verdict::Safety, check, kind, despite_read: false };
+        let seen = Seen {
+            finding: None,
+            end: Instant(1),
+            events,
+            is_in_copy: false,
+            failed: Vec::new(),
+            obstacle: None,
+        };
+        let mut shrinker = Shrinker::new((failure, seen), |_, _| unreachable!(), &search, &|_, _| {});
+        let table = "cluster.nodes = 1\nrun.duration = '1s'\nclients = []\nfault = []".parse().expect("TOML");
+        let listed = Plan { table, ..shrinker.best.clone() };
+        assert!(matches!(shrinker.begin(&listed, None), Ok(false)));
+        let batches = |counts: &[usize]| counts.iter().filter(|&&count| count == BATCH).count();
+        counts.take().split(|&count| count == 2).map(batches).collect()
+    }
+
+    #[test]
+    fn a_short_run_is_tried_as_a_whole_before_most_variants() {
+        assert_eq!(batches(4_000), [1, 10]);
+        assert_eq!(batches(1_000_000), [10, 0]);
     }
 }

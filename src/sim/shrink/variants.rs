@@ -180,6 +180,7 @@ mod tests {
         let failure = Failure { verdict, check: "any".into(), kind: "any".into(), despite_read: false };
         let plan = listing::of(&scenario, text, &ended, &failure);
         let seen = Seen {
+            events: 0,
             finding: None,
             end: ended.world.now(),
             is_in_copy: false,
