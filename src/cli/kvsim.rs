@@ -11,6 +11,7 @@ mod ledger;
 mod load;
 mod merge;
 mod parallel;
+mod progress;
 mod record;
 mod replay;
 mod run;

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 use std::string::String;
-use std::time::Instant as RealInstant;
+use std::time::{Duration as RealDuration, Instant as RealInstant};
 use std::{eprintln, format, fs};
 
 use super::load::Loaded;
 use super::parallel::{self, jobs, quietly};
+use super::progress::Progress;
 use super::typed::{Effort, Explain};
 use super::watchdog::watch;
 use super::{load, shrink, terminal};
@@ -22,13 +23,14 @@ const OPERATIONS_MAX: usize = 20;
 pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     let (ended, setting, from) = smallest(typed)?;
     let jobs = jobs(typed.effort.jobs);
-    let began = RealInstant::now();
-    let has_time = || began.elapsed().as_nanos() < typed.effort.time.0.into();
+    let state = format!("explaining: rerunning {} events with small changes", ended.world.events());
+    let progress = Progress::begin(&state, RealDuration::from_nanos(typed.effort.time.0));
     let found = quietly(|| {
         Explanation::find(&ended, &setting, from, &|count, fails| {
-            parallel::map(count, jobs, &|place| has_time().then(|| fails(place)))
+            parallel::map(count, jobs, &|place| progress.proceed().then(|| fails(place)))
         })
     });
+    progress.end();
     let Some(explanation) = found else {
         return Err(format!(
             "kvsim: nothing to explain, because the verdict is {}: only safety and liveness failures can \

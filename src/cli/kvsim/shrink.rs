@@ -1,20 +1,19 @@
 //! `kvsim shrink`: finds the smallest run that fails in the same way as a given run, and saves it as a regression.
 
-use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration as RealDuration, Instant as RealInstant};
+use std::time::Duration as RealDuration;
 use std::vec::Vec;
 use std::{format, thread};
 
-use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::certificate::certificate;
 use super::load::{self, Loaded};
 use super::parallel::{jobs, quietly};
+use super::progress::Progress;
 use super::record::Record;
 use super::save;
 use super::terminal;
@@ -137,17 +136,16 @@ fn search_with(
         .unwrap_or_else(|| save::free_path(&format!("{}-seed{}-shrunk", loaded.scenario.name, ended.seed)));
     save::check_place(&path)?;
     let seen = Seen::of(ended, &failure).expect("the failure came from this run");
-    let began = RealInstant::now();
     let limit = RealDuration::from_nanos(effort.time.0);
+    let progress = Progress::begin("shrinking: looking for a first plan", limit);
     let jobs = jobs(effort.jobs);
     let search = |count: usize, attempt: &(dyn Fn(usize) -> Tried + Sync)| {
-        first_success(count, attempt, jobs, &|| began.elapsed() >= limit)
+        first_success(count, attempt, jobs, &|| !progress.proceed())
     };
-    let bar = progress_bar();
     let tell = |plan: &Plan, runs: u64| {
         let operations = if plan.is_generated() { "generated".into() } else { plan.operations().to_string() };
         let faults = plan.faults().len();
-        bar.set_message(format!("operations: {operations}, faults: {faults}, after {runs} runs"));
+        progress.set(format!("shrinking: operations: {operations}, faults: {faults}, after {runs} runs"));
     };
     let mut shrinker = Shrinker::new((failure, seen), runner, &search, &tell);
     let (listed, begun, minimal) = quietly(|| {
@@ -159,7 +157,7 @@ fn search_with(
         let minimal = matches!(begun, Ok(true)) && shrinker.shrink(generated.as_ref()).is_ok();
         (listed, begun, minimal)
     });
-    bar.finish_and_clear();
+    progress.end();
     let original = !matches!(begun, Ok(true));
     let (best, text) = match original {
         true => (&listed, listing::unlisted(&loaded.text, &ended.world)),
@@ -264,18 +262,6 @@ fn first_success(
     let results: Vec<Tried> =
         results.into_iter().take_while(|(place, _)| *place < end).map(|(_, it)| it).collect();
     (results.len() == end).then_some(results)
-}
-
-/// Returns a spinner that is drawn only if standard error is a terminal.
-fn progress_bar() -> ProgressBar {
-    if !io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let style = ProgressStyle::with_template("{spinner} shrinking: {msg}, {elapsed}");
-    let bar =
-        ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(RealDuration::from_millis(100));
-    bar
 }
 
 #[cfg(test)]
