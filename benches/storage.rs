@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use kvsim::base::bytes::Bytes;
 use kvsim::base::checksum::mix;
-use kvsim::real::config::memtable;
+use kvsim::real::config::buffers;
 use kvsim::real::host::disk::RealDisk;
 use kvsim::real::host::inbox::{self, Event, Outlet};
 use kvsim::real::host::{jobs, sync};
@@ -91,7 +91,7 @@ impl Ours {
         };
         let config = match how {
             How::Cache(cache_bytes) => {
-                Config { cache_bytes, memtable_bytes: memtable::USUAL_BYTES, ..Config::default() }
+                Config { cache_bytes, memtable_bytes: buffers::MEMTABLE_USUAL, ..Config::default() }
             }
             // The engine uses additional levels only if the data exceeds the memtable limit. With this limit,
             // everything is compacted into the last level.

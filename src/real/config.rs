@@ -5,11 +5,11 @@
 #![doc = "```"]
 
 mod access;
+pub mod buffers;
 pub mod environment;
 pub mod explain;
 mod field;
 pub mod members;
-pub mod memtable;
 mod tls;
 
 use std::collections::BTreeMap;
@@ -220,7 +220,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
     members::default_host(&mut node, members, &data);
-    memtable::fit(&mut node, memtable::memory_share(members));
+    buffers::fit(&mut node, buffers::memory_share(members));
     limits(&mut node, &file.limits)?;
     storage(&mut node, &file.storage, &data, members)?;
 
@@ -367,7 +367,7 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
 fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Result<(), Problem> {
     // While one memtable is being flushed, the next one must have room for more than a few values.
     let least = (32 * node.value_max).max(1 << 20);
-    node.storage.memtable_bytes = memtable::default_bytes(data, members).max(least.into());
+    node.storage.memtable_bytes = buffers::memtable_bytes(data, members).max(least.into());
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
@@ -455,9 +455,9 @@ mod tests {
 
         let config = read(MINIMAL, &over).expect("the file is valid");
         let mut defaults = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
-        defaults.storage.memtable_bytes = memtable::default_bytes(Path::new("d"), 1);
+        defaults.storage.memtable_bytes = buffers::memtable_bytes(Path::new("d"), 1);
         defaults.storage.reserve_bytes = 5 * defaults.storage.memtable_bytes;
-        memtable::fit(&mut defaults, memtable::memory_share(1));
+        buffers::fit(&mut defaults, buffers::memory_share(1));
         defaults.value_max = VALUE_USUAL_MAX;
         defaults.clients = Some(Address("127.0.0.1:1".into()));
         assert_eq!(config.node, defaults);

@@ -184,7 +184,7 @@ async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
             plan.data.is_some(),
             seeds.join(", "),
             // The nodes share one machine, and a temporary directory may be backed by memory.
-            config::memtable::SMALL_BYTES,
+            config::buffers::MEMTABLE_SMALL,
         );
         doing(folder.display(), fs::write(folder.join("node.toml"), text))?;
     }

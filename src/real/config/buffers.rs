@@ -9,10 +9,10 @@ use std::path::{self, Path};
 use crate::node::config::Config;
 use crate::real::redis::process;
 
-/// The default size on a file system with at least 4 GiB per member, in bytes.
-pub const USUAL_BYTES: u64 = 64 << 20;
-/// The default size on the smallest file systems and in `kvnode dev`, in bytes.
-pub const SMALL_BYTES: u64 = 8 << 20;
+/// The default memtable size on a file system with at least 4 GiB per member, in bytes.
+pub const MEMTABLE_USUAL: u64 = 64 << 20;
+/// The default memtable size on the smallest file systems and in `kvnode dev`, in bytes.
+pub const MEMTABLE_SMALL: u64 = 8 << 20;
 /// The minimum ratio of a member's share of the file system to its memtable size. This ratio limits the reserve to 8%
 /// of the share.
 const SHARE_RATIO: u64 = 64;
@@ -21,18 +21,9 @@ const OTHER_BYTES: u64 = 128 << 20;
 /// The minimum ratio of the remaining memory to the memtable size. While flushes are behind, two memtables and their
 /// spare chunks take up to five times that size.
 const MEMORY_RATIO: u64 = 12;
-/// The minimum ratio of a member's memory to its default cache size.
-const CACHE_RATIO: u64 = 16;
-/// The minimum ratio of the remaining memory to the default limit on hints. Hints are on disk, but their index is in
-/// memory, where a small hint takes about three times its stored size.
-const HINTS_RATIO: u64 = 8;
-/// The minimum ratio of a member's memory to the data that it refetches for a damaged table.
-const REFETCH_RATIO: u64 = 4;
-/// The lowest limit on that data that the core accepts, in bytes.
-const REFETCH_MIN: u64 = 64 << 20;
 
-/// Returns the default size for `members` members that share the directory `data`, which need not exist yet.
-pub fn default_bytes(data: &Path, members: u16) -> u64 {
+/// Returns the default memtable size for `members` members that share the directory `data`, which need not exist yet.
+pub fn memtable_bytes(data: &Path, members: u16) -> u64 {
     let data = path::absolute(data).unwrap_or_default();
     let system = data.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());
     let bytes = system.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
@@ -43,11 +34,16 @@ pub fn default_bytes(data: &Path, members: u16) -> u64 {
 
 /// Lowers the other defaults to what a member with `memory` bytes can afford.
 pub fn fit(node: &mut Config, memory: u64) {
-    node.storage.cache_bytes = node.storage.cache_bytes.min((memory / CACHE_RATIO).max(SMALL_BYTES));
-    let hints = (memory.saturating_sub(OTHER_BYTES) / HINTS_RATIO).max(SMALL_BYTES);
-    node.limits.hints_bytes_max = hints.min(node.limits.hints_bytes_max as u64) as usize;
-    let refetch = (memory / REFETCH_RATIO).max(REFETCH_MIN);
-    node.limits.refetch_memory = refetch.min(node.limits.refetch_memory as u64) as usize;
+    let (storage, limits) = (&mut node.storage, &mut node.limits);
+    storage.cache_bytes = fitted(storage.cache_bytes as usize, memory / 16, 8 << 20) as u64;
+    limits.hints_bytes_max = fitted(limits.hints_bytes_max, memory.saturating_sub(OTHER_BYTES) / 8, 8 << 20);
+    // The core accepts no lower limit.
+    limits.refetch_memory = fitted(limits.refetch_memory, memory / 4, 64 << 20);
+}
+
+/// Lowers a `usual` limit to what is `affordable`, but not below `least`.
+fn fitted(usual: usize, affordable: u64, least: usize) -> usize {
+    affordable.max(least as u64).min(usual as u64) as usize
 }
 
 /// Returns the memory that each of `members` members may use, in bytes.
@@ -56,12 +52,12 @@ pub fn memory_share(members: u16) -> u64 {
 }
 
 fn for_memory(bytes: u64) -> u64 {
-    1 << (bytes.saturating_sub(OTHER_BYTES) / MEMORY_RATIO).clamp(SMALL_BYTES, USUAL_BYTES).ilog2()
+    1 << (bytes.saturating_sub(OTHER_BYTES) / MEMORY_RATIO).clamp(MEMTABLE_SMALL, MEMTABLE_USUAL).ilog2()
 }
 
 /// Returns a power of two, so that the result stays the same on file systems whose reported size fluctuates.
 fn for_share(bytes: u64) -> u64 {
-    1 << (bytes / SHARE_RATIO).clamp(SMALL_BYTES, USUAL_BYTES).ilog2()
+    1 << (bytes / SHARE_RATIO).clamp(MEMTABLE_SMALL, MEMTABLE_USUAL).ilog2()
 }
 
 #[cfg(test)]
@@ -70,7 +66,7 @@ mod tests {
     use crate::base::id::{Address, ClusterId};
 
     /// Returns the defaults for a range of memory sizes.
-    fn fitted() -> [Config; 5] {
+    fn defaults() -> [Config; 5] {
         [0, 256 << 20, 512 << 20, 1 << 30, u64::MAX].map(|memory| {
             let mut node = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
             fit(&mut node, memory);
@@ -81,13 +77,13 @@ mod tests {
 
     #[test]
     fn a_refetch_fits_into_a_small_container() {
-        assert_eq!(fitted().map(|node| node.limits.refetch_memory >> 20), [64, 64, 128, 256, 256]);
+        assert_eq!(defaults().map(|node| node.limits.refetch_memory >> 20), [64, 64, 128, 256, 256]);
     }
 
     #[test]
     fn a_small_container_gets_a_small_cache_and_keeps_few_hints() {
-        assert_eq!(fitted().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 32]);
-        assert_eq!(fitted().map(|node| node.limits.hints_bytes_max >> 20), [8, 16, 48, 112, 256]);
+        assert_eq!(defaults().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 32]);
+        assert_eq!(defaults().map(|node| node.limits.hints_bytes_max >> 20), [8, 16, 48, 112, 256]);
     }
 
     #[test]
