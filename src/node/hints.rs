@@ -233,6 +233,7 @@ impl Hints {
         let size = key.len() + siblings.value_bytes();
         let is_full = |index: &HintIndex, ctx: &Context| {
             ctx.config.limits.hints_bytes_max.saturating_sub(index.bytes()) < size
+                || (index.weight() >= ctx.config.limits.hints_max && !index.has(target, key))
         };
         for _ in 0..ctx.config.limits.hints_dropped {
             if since != LASTING
@@ -254,9 +255,10 @@ impl Hints {
         self.save(target, key, siblings, since, replica, ctx)
     }
 
-    /// Returns whether the total size of the hints is below the limit or is zero.
+    /// Returns whether the hints are below both limits, or there are none.
     pub fn has_room(&self, ctx: &Context) -> bool {
         self.index.bytes() < ctx.config.limits.hints_bytes_max.max(1)
+            && self.index.weight() < ctx.config.limits.hints_max.max(1)
     }
 
     /// Stores a hint regardless of the space limit and returns its log position. Returns `None` if the write fails.
@@ -273,7 +275,9 @@ impl Hints {
             Ok(Saved { bytes, since, position }) => {
                 let before = self.index.bytes();
                 self.index.insert(target, key.clone(), bytes, since);
-                replica.refused_hint.take_if(|_| self.index.bytes() < before);
+                // A hint that shrinks makes no room if there are too many hints.
+                let are_few = self.index.weight() < ctx.config.limits.hints_max;
+                replica.refused_hint.take_if(|_| are_few && self.index.bytes() < before);
                 ctx.fact(Fact::HintStored);
                 Some(position)
             }

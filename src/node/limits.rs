@@ -20,6 +20,9 @@ chosen_limits! {
     /// Bytes of hints that a node keeps for others. At this limit, the node stores only hints that a write may rely on,
     /// and drops the oldest optional hints to make room. If none remain, it rejects all new hints.
     hints_bytes_max: usize = 256 << 20, 0 to u32::MAX;
+    /// Hints that a node keeps for others, with the same effect as `hints_bytes_max`. This limit bounds the memory of
+    /// their index, so each 128 bytes of a key count as an additional hint.
+    hints_max: usize = 1 << 22, 0 to u32::MAX;
     /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
     forwards_remembered: usize = 16_384, 1 to 1 << 16;
     /// Hints that may be in flight, across all targets.

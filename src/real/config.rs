@@ -147,6 +147,7 @@ struct Limits {
     ops_max: Option<Field>,
     backlog_max: Option<Field>,
     hints_bytes_max: Option<Field>,
+    hints_max: Option<Field>,
     hint_age_max: Option<Field>,
     clients_max: Option<Field>,
     clients_bytes_max: Option<Field>,
@@ -361,6 +362,7 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
     set(&mut node.limits.ops_max, &file.ops_max, |field| whole(field, 1..=1 << 20))?;
     set(&mut node.limits.backlog_max, &file.backlog_max, |field| whole(field, 1..=1 << 20))?;
     set(&mut node.limits.hints_bytes_max, &file.hints_bytes_max, |field| whole(field, 0..=u32::MAX.into()))?;
+    set(&mut node.limits.hints_max, &file.hints_max, |field| whole(field, 0..=u32::MAX.into()))?;
     set(&mut node.hint_age_max, &file.hint_age_max, span)
 }
 

@@ -22,6 +22,11 @@ pub const WINDOW_MAX: usize = 64;
 /// The `since` value for a hint that must never be dropped because it may be the only copy of an acknowledged write.
 pub const LASTING: WallTime = WallTime(u64::MAX);
 
+/// Returns how much a hint for `key` counts towards `hints_max`. The index holds every key in memory.
+pub fn weight_of(key: &[u8]) -> usize {
+    1 + key.len() / 128
+}
+
 /// An index of all hints by target and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HintIndex {
@@ -31,6 +36,7 @@ pub struct HintIndex {
     /// All hints, oldest first.
     by_age: BTreeSet<(WallTime, NodeId, Bytes)>,
     bytes: usize,
+    weight: usize,
     next_version: u64,
     /// The maximum number of hints in flight. This limit is split evenly among the targets, with a minimum of one per
     /// target.
@@ -49,7 +55,7 @@ pub struct TargetHints {
 }
 
 impl Hash for HintIndex {
-    /// Omits `places` from the hash, because it can be derived from the other fields.
+    /// Omits `places` and `weight` from the hash, because they can be derived from the other fields.
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.targets, &self.by_age, self.bytes, self.next_version, self.window).hash(state);
     }
@@ -62,6 +68,7 @@ impl Default for HintIndex {
             places: BTreeSet::new(),
             by_age: BTreeSet::new(),
             bytes: 0,
+            weight: 0,
             next_version: 0,
             window: WINDOW,
         }
@@ -101,6 +108,11 @@ impl HintIndex {
         self.bytes
     }
 
+    /// Returns the total [weight](weight_of) of all hints.
+    pub fn weight(&self) -> usize {
+        self.weight
+    }
+
     /// Adds or updates a hint whose size is now `bytes` and whose oldest write was stored at `since`.
     pub fn insert(&mut self, target: NodeId, key: Bytes, bytes: usize, since: WallTime) {
         let before = self.take(target, &key);
@@ -108,6 +120,7 @@ impl HintIndex {
         let sent = before.and_then(|before| before.sent);
         let undelivered = before.map_or(self.next_version, |before| before.undelivered);
         self.bytes += bytes;
+        self.weight += weight_of(&key);
         self.by_age.insert((since, target, key.clone()));
         self.places.insert((slot_of(&key), key.clone()));
         let hint = Hint { bytes, since, version: self.next_version, undelivered, sent };
@@ -130,6 +143,7 @@ impl HintIndex {
         let queue = self.targets.get_mut(&target)?;
         let hint = queue.hints.remove(key)?;
         self.bytes -= hint.bytes;
+        self.weight -= weight_of(key);
         queue.in_flight -= usize::from(hint.sent.is_some());
         if queue.hints.is_empty() {
             self.targets.remove(&target);

@@ -71,6 +71,24 @@ fn a_hint_that_does_not_fit_is_rejected() {
     assert!(hints.is_empty());
 }
 
+#[test]
+fn at_the_limit_on_their_number_hints_are_only_displaced_or_overwritten() {
+    // The long key counts twice.
+    for (key, hints_max) in [(Bytes::from("key"), 1), (Bytes::new(&[b'k'; 128]), 2)] {
+        let mut bench = Bench::new(5);
+        bench.shared.config.limits.hints_max = hints_max;
+        let mut hints = hints(&mut bench);
+        bench.act(|replica, ctx| hints.on_hint((ME, NO_REPLY), PEER, &key, &written("value"), replica, ctx));
+        for (target, durable) in [(NodeId(3), true), (NodeId(4), false), (NodeId(3), true)] {
+            keep(&mut hints, &mut bench, target, &key);
+            let replies: Vec<_> = bench.sent().into_iter().chain(bench.sync()).collect();
+            assert_eq!(replies, [(PEER, Message::Hinted { op: OP, durable, beside: None })]);
+            assert_eq!((hints.targets(), hints.index.weight()), ([NodeId(3)].into(), hints_max));
+        }
+        assert!(bench.replica.refused_hint.is_some() && !bench.act(|_, ctx| hints.has_room(ctx)));
+    }
+}
+
 /// A coordinator may have acknowledged a write on the strength of a requested hint, whereas an unrequested hint
 /// merely saves repair work.
 #[test]

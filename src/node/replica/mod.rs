@@ -61,7 +61,7 @@ pub struct Replica {
     pub(in crate::node) store: Store,
     pub(in crate::node) numbering: Numbering,
     pub(in crate::node) completeness: Completeness,
-    /// The size of the smallest hint that has exceeded the limit on hints since their total size last fell.
+    /// The size of the smallest hint that has exceeded a limit on hints since room was last freed.
     pub(in crate::node) refused_hint: Option<usize>,
     queue: DurableQueue,
     jobs: JobPace,

@@ -129,6 +129,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("limits.ops_max", node.limits.ops_max.to_string()),
         ("limits.backlog_max", node.limits.backlog_max.to_string()),
         ("limits.hints_bytes_max", node.limits.hints_bytes_max.to_string()),
+        ("limits.hints_max", node.limits.hints_max.to_string()),
         ("limits.hint_age_max", node.hint_age_max.to_string()),
         ("limits.clients_max", redis.clients_max.to_string()),
         ("limits.clients_bytes_max", redis.clients_bytes_max.to_string()),

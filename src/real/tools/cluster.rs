@@ -186,7 +186,7 @@ fn status(reply: &Value) -> String {
     }
     if reply["hints_full"] == true {
         out += "WARNING: this node has no room to hold more writes for other nodes: bring back or remove the \
-                missing members,\nor raise `limits.hints_bytes_max`\n";
+                missing members,\nor raise `limits.hints_bytes_max` and `limits.hints_max`\n";
     }
     if members
         .iter()

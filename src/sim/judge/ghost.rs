@@ -455,7 +455,9 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> SortedMa
 
 /// Returns whether a node's hints may fill their space or expire within a run. No run comes near the default limits.
 fn may_drop_hints(config: &Config) -> bool {
-    config.limits.hints_bytes_max < Limits::default().hints_bytes_max || config.hint_age_max < HINT_AGE_MAX
+    config.limits.hints_bytes_max < Limits::default().hints_bytes_max
+        || config.limits.hints_max < Limits::default().hints_max
+        || config.hint_age_max < HINT_AGE_MAX
 }
 
 /// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store also

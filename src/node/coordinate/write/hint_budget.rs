@@ -9,6 +9,8 @@ use crate::base::sorted::{SortedMap, SortedSet};
 use crate::node::context::Context;
 use crate::node::coordinate::seats::only_dead_replica;
 use crate::node::coordinate::write::state::WriteOp;
+use crate::node::limits::Limits;
+use crate::repair::hint::weight_of;
 
 /// The approximate size of a stored hint without its key and values, in bytes.
 const OVERHEAD: usize = 96;
@@ -16,7 +18,7 @@ const OVERHEAD: usize = 96;
 /// The hints that this node has asked stand-ins to acknowledge although its writes did not need them.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct HintBudget {
-    /// The size of each hint, by the hash of its key. An overwrite merges into the existing hint.
+    /// The [`cost`] of each hint, by the hash of its key. An overwrite merges into the existing hint.
     sizes: SortedMap<u64, usize>,
     spent: usize,
     targets: SortedSet<NodeId>,
@@ -33,7 +35,7 @@ impl HintBudget {
         let budget = ctx.config.limits.hints_bytes_max / (2 * placement.layout().members().len()).max(1);
         !self.charge(
             state_hash(&write.key),
-            write.key.len() + write.siblings.value_bytes() + OVERHEAD,
+            cost(&write.key, write.siblings.value_bytes(), &ctx.config.limits),
             budget,
         )
     }
@@ -56,10 +58,23 @@ impl HintBudget {
     }
 }
 
+/// Returns the space that a hint uses up, in bytes. A small hint takes a larger share of `hints_max` than of
+/// `hints_bytes_max`, and is charged for that share, so that one budget covers both limits.
+fn cost(key: &[u8], value_bytes: usize, limits: &Limits) -> usize {
+    let least = limits.hints_bytes_max.div_ceil(limits.hints_max.max(1)).saturating_mul(weight_of(key));
+    least.max(key.len() + value_bytes + OVERHEAD)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::node::testing::Bench;
+
+    #[test]
+    fn a_hint_costs_its_share_of_the_tighter_limit() {
+        let limits = Limits { hints_bytes_max: 10_000, hints_max: 10, ..Limits::default() };
+        assert_eq!([1, 2_000].map(|bytes| cost(b"k", bytes, &limits)), [1_000, 2_001 + OVERHEAD]);
+    }
 
     #[test]
     fn an_overwrite_costs_only_its_growth_and_delivery_restores_the_budget() {
