@@ -4,6 +4,7 @@
 //! the write forwards it to a replica.
 
 pub mod answer;
+mod answered;
 pub mod choose;
 pub mod forward;
 pub mod list;
@@ -46,9 +47,8 @@ use crate::quorum::tally::{Impossible, Level};
 use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 
-/// The maximum number of reads, and of writes, that a full coordinator scans (oldest first) for an operation to evict.
-/// The limit keeps rejections cheap.
-const ROOM_SEARCH: usize = 256;
+/// The maximum number of operations that one request evicts. The limit keeps steps short.
+const EVICTIONS_MAX: usize = 64;
 
 /// The requests that this node coordinates or has forwarded.
 #[derive(Clone, Debug, Default, Hash)]
@@ -174,16 +174,18 @@ impl Coordinator {
         }
     }
 
-    /// If the coordinator is at capacity, makes room by evicting an operation whose client already has its reply.
+    /// Evicts operations whose clients already have their replies, while there are too many or they hold too much data.
     ///
     /// Such an operation is only waiting for its remaining replicas. If a replica is dead but has not yet been declared
     /// down, these operations pile up as fast as clients are served. Without eviction, they would crowd out requests
     /// that can succeed. Reads are evicted first, because evicting a write leaves hints behind.
     fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        if self.len() >= ctx.config.limits.ops_max
-            && let Some((op, deadline)) =
-                self.reads.oldest_answered(ROOM_SEARCH).or_else(|| self.writes.oldest_answered(ROOM_SEARCH))
-        {
+        for _ in 0..EVICTIONS_MAX {
+            let (reads, writes, limits) = (&self.reads.answered, &self.writes.answered, &ctx.config.limits);
+            if self.len() < limits.ops_max && reads.bytes() + writes.bytes() <= limits.answered_bytes {
+                return;
+            }
+            let Some((op, deadline)) = reads.oldest().or_else(|| writes.oldest()) else { return };
             ctx.end_op(op, deadline);
             self.expire(op, replica, ctx);
         }

@@ -200,6 +200,44 @@ fn a_full_coordinator_evicts_answered_operations() {
 }
 
 #[test]
+fn a_hung_replica_ties_up_a_limited_amount_of_data() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+    bench.shared.config.limits.answered_bytes = 2_500;
+    let (key, me) = (bench.key(true), bench.shared.identity.node);
+    let (alive, mut hints, mut stored) = (bench.others(&key)[0], 0, Arc::default());
+    for _ in 0..6 {
+        begin(&mut coordinator, &mut bench, &key, Command::put(Bytes::new(&[0; 1_000]), None));
+        for (to, message) in bench.sent() {
+            hints += usize::from(matches!(message, Message::Hint { .. }));
+            if to == alive
+                && let Message::Store { op, siblings, .. } = message
+            {
+                stored = siblings;
+                for node in [alive, me] {
+                    bench.act(|replica, ctx| {
+                        coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx);
+                    });
+                }
+            }
+        }
+        bench.sync();
+        assert!(matches!(outcomes(&mut bench)[..], [Outcome::Written { .. }]));
+    }
+    assert_eq!((coordinator.len(), hints), (3, 3), "each evicted write must leave a hint");
+    for _ in 0..6 {
+        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+        let op = op_of(&bench.sent().iter().find(|(to, _)| *to == alive).expect("a fetch").1);
+        bench.act(|replica, ctx| {
+            coordinator.on_fetched(op, alive, Held::Siblings(stored.clone()), replica, ctx);
+        });
+        assert_eq!(
+            (outcomes(&mut bench).len(), coordinator.reads.len(), coordinator.writes.len()),
+            (1, 1, 2)
+        );
+    }
+}
+
+#[test]
 fn a_stopping_node_answers_every_client() {
     let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
     let key = bench.key(true);

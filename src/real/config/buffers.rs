@@ -36,6 +36,7 @@ pub fn memtable_bytes(data: &Path, members: u16) -> u64 {
 pub fn fit(node: &mut Config, memory: u64) {
     let (storage, limits) = (&mut node.storage, &mut node.limits);
     storage.cache_bytes = fitted(storage.cache_bytes as usize, memory / 16, 8 << 20) as u64;
+    limits.answered_bytes = fitted(limits.answered_bytes, memory / 16, 16 << 20);
     // Hints are on disk, but each takes about 270 bytes in their index, which gets a quarter of the remaining memory.
     limits.hints_max = fitted(limits.hints_max, memory.saturating_sub(OTHER_BYTES) / 1024, 1 << 16);
     // The core accepts no lower limit.
@@ -74,6 +75,11 @@ mod tests {
             assert!(node.validate().is_ok());
             node
         })
+    }
+
+    #[test]
+    fn a_hung_replica_cannot_fill_a_small_container() {
+        assert_eq!(defaults().map(|node| node.limits.answered_bytes >> 20), [16, 16, 32, 64, 256]);
     }
 
     #[test]

@@ -39,6 +39,7 @@ use crate::causal::clock::Clock;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
@@ -62,6 +63,7 @@ use crate::ring::token::slot_of;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Reads {
     open: SortedQueue<OpId, Box<Read>>,
+    pub(super) answered: Answered,
 }
 
 impl Reads {
@@ -295,9 +297,14 @@ impl Reads {
         for node in behind {
             bring_to_goal(read, op, node, replica, ctx);
         }
+        if read.replied && read.is_open() {
+            let bytes = read.key.len() + read.merged.as_ref().map_or(0, |merged| merged.value_bytes());
+            self.answered.insert(op, read.deadline, bytes);
+        }
         if !read.is_open()
             && let Some(read) = self.open.remove(&op)
         {
+            self.answered.remove(op);
             ctx.end_op(op, read.deadline);
             repair_replicas(&read, replica, ctx);
         }
@@ -337,15 +344,10 @@ impl Reads {
         }
     }
 
-    /// Returns the oldest read that has already been answered, along with its deadline. Only the `among` oldest reads
-    /// are considered.
-    pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
-        self.open.iter().take(among).find_map(|(&op, read)| read.replied.then_some((op, read.deadline)))
-    }
-
     /// Times out a read and repairs any stale replicas that have replied.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };
+        self.answered.remove(op);
         ctx.fact(Fact::ReadExpired);
         for node in read.tally.waits_for() {
             ctx.responses.reads.note_timeout(node, read.started, ctx.now.mono);
@@ -360,6 +362,7 @@ impl Reads {
 
     /// Abandons all reads on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
+        self.answered = Answered::default();
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, read)| !read.replied);
         open.map(|(op, read)| (op, read.asker, Outcome::Rejected(Rejection::Stopping)))
     }
@@ -375,6 +378,10 @@ impl Reads {
     /// Checks the invariants that hold between steps. Only the oldest read is checked: a leaked read soon becomes the
     /// oldest, so the check still catches it.
     pub fn invariants(&self) -> Result<(), Broken> {
+        holds(
+            self.answered.oldest().is_none_or(|(op, _)| self.open.contains_key(&op)),
+            "only open reads can be evicted",
+        )?;
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, read)| read.is_open()), "finished reads are removed")
     }

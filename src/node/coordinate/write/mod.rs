@@ -29,11 +29,12 @@ use crate::base::id::{ClusterId, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted_queue::SortedQueue;
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, dead_first, further_stand_in, keepers, stand_ins};
@@ -59,6 +60,7 @@ use crate::ring::token::slot_of;
 pub struct Writes {
     hint_budget: HintBudget,
     open: SortedQueue<OpId, Box<WriteOp>>,
+    pub(super) answered: Answered,
     questions: Questions,
     groups: Groups,
 }
@@ -577,9 +579,14 @@ impl Writes {
         if write.replied {
             self.groups.end(op, &write.key, &mut self.questions, ctx);
         }
+        if write.replied && write.is_open() {
+            let bytes = write.key.len() + write.siblings.value_bytes();
+            self.answered.insert(op, write.deadline, bytes);
+        }
         if !write.is_open()
             && let Some(write) = self.open.remove(&op)
         {
+            self.answered.remove(op);
             ctx.end_op(op, write.deadline);
         }
     }
@@ -632,11 +639,6 @@ impl Writes {
         self.open.values().any(|write| write.source == Source::Data && !ctx.is_replica(&write.key))
     }
 
-    /// Returns the oldest answered write and its deadline. Considers only the `among` oldest writes.
-    pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
-        self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
-    }
-
     /// Times out a write and keeps a hint for each replica that has not acknowledged it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
@@ -644,6 +646,7 @@ impl Writes {
             return debug_assert!(late.is_none(), "a write is not routed again after its deadline");
         }
         let Some(mut write) = self.open.remove(&op) else { return };
+        self.answered.remove(op);
         ctx.fact(Fact::WriteExpired);
         self.groups.end(op, &write.key, &mut self.questions, ctx);
         if !write.replied {
@@ -661,6 +664,7 @@ impl Writes {
 
     /// Abandons all writes on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self, cluster: ClusterId) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
+        self.answered = Answered::default();
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, write)| !write.replied);
         let open = open.flat_map(move |(op, write)| {
             let outcome = |rider: &Rider| write.outcome_for(rider, write.unknown(cluster), cluster);
@@ -701,6 +705,10 @@ impl Writes {
     /// oldest, so the check still catches it.
     pub fn invariants(&self) -> Result<(), Broken> {
         holds(self.groups.is_empty() || !self.is_empty(), "finished groups are removed")?;
+        holds(
+            self.answered.oldest().is_none_or(|(op, _)| self.open.contains_key(&op)),
+            "only open writes can be evicted",
+        )?;
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, write)| write.is_open()), "finished writes are removed")
     }
