@@ -425,6 +425,7 @@ impl Served {
             let data = folder.0.join(format!("n{number}"));
             let config = NodeConfig {
                 members: 1,
+                inbox: Default::default(),
                 node,
                 syncs: true,
                 data,

@@ -34,6 +34,7 @@ use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
 use crate::real::host::folder;
+use crate::real::host::inbox::Capacity;
 use crate::real::peers::trust::Trust;
 use crate::real::redis::server::{Settings, Transactions};
 use crate::real::redis::users::Users;
@@ -71,6 +72,8 @@ pub struct NodeConfig {
     pub entrance: Entrance,
     /// The client interface settings.
     pub redis: Settings,
+    /// The size of each member's inbox.
+    pub inbox: Capacity,
 }
 
 impl NodeConfig {
@@ -208,20 +211,12 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     replication(&mut node, &file.replication)?;
     timing(&mut node, &file.timing)?;
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
-    let mut redis = Settings { syncs, ..Settings::default() };
-    set(&mut redis.clients_max, &file.limits.clients_max, |field| whole(field, 1..=65_536))?;
-    set(&mut redis.clients_bytes_max, &file.limits.clients_bytes_max, |field| {
-        whole(field, 1 << 20..=1 << 40)
-    })?;
-    set(&mut redis.transactions, &file.redis.transactions, |field| match field.get_ref().as_str() {
-        Some("ordered") => Ok(Transactions::Ordered),
-        Some("refused") => Ok(Transactions::Refused),
-        _ => refuse(field, "ordered or refused"),
-    })?;
+    let redis = redis(&file, syncs)?;
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
     members::default_host(&mut node, members, &data);
-    buffers::fit(&mut node, buffers::memory_share(members));
+    let memory = buffers::memory_share(members);
+    buffers::fit(&mut node, memory);
     limits(&mut node, &file.limits)?;
     storage(&mut node, &file.storage, &data, members)?;
 
@@ -244,11 +239,26 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
         users: access::users(&file.password, &file.users)?,
         entrance: tls::entrance(&file.tls, !is_insecure)?,
         redis,
+        inbox: buffers::inbox(memory),
     };
     if !is_insecure {
         guard(&config, &file, overrides)?;
     }
     Ok(config)
+}
+
+fn redis(file: &File, syncs: bool) -> Result<Settings, Problem> {
+    let mut redis = Settings { syncs, ..Settings::default() };
+    set(&mut redis.clients_max, &file.limits.clients_max, |field| whole(field, 1..=65_536))?;
+    set(&mut redis.clients_bytes_max, &file.limits.clients_bytes_max, |field| {
+        whole(field, 1 << 20..=1 << 40)
+    })?;
+    set(&mut redis.transactions, &file.redis.transactions, |field| match field.get_ref().as_str() {
+        Some("ordered") => Ok(Transactions::Ordered),
+        Some("refused") => Ok(Transactions::Refused),
+        _ => refuse(field, "ordered or refused"),
+    })?;
+    Ok(redis)
 }
 
 fn trust(file: &File) -> Result<Trust, Problem> {

@@ -7,6 +7,7 @@
 use std::path::{self, Path};
 
 use crate::node::config::Config;
+use crate::real::host::inbox::{BYTES_MIN, Capacity};
 use crate::real::redis::process;
 
 /// The default memtable size on a file system with at least 4 GiB per member, in bytes.
@@ -41,6 +42,15 @@ pub fn fit(node: &mut Config, memory: u64) {
     limits.hints_max = fitted(limits.hints_max, memory.saturating_sub(OTHER_BYTES) / 1024, 1 << 16);
     // The core accepts no lower limit.
     limits.refetch_memory = fitted(limits.refetch_memory, memory / 4, 64 << 20);
+}
+
+/// Returns the size of the inbox for a member with `memory` bytes.
+pub fn inbox(memory: u64) -> Capacity {
+    let Capacity { peers, clients } = Capacity::default();
+    Capacity {
+        peers: fitted(peers, memory / 16, BYTES_MIN),
+        clients: fitted(clients, memory / 16 * 3, BYTES_MIN),
+    }
 }
 
 /// Lowers a `usual` limit to what is `affordable`, but not below `least`.
@@ -80,6 +90,12 @@ mod tests {
     #[test]
     fn a_hung_replica_cannot_fill_a_small_container() {
         assert_eq!(defaults().map(|node| node.limits.answered_bytes >> 20), [16, 16, 32, 64, 256]);
+    }
+
+    #[test]
+    fn a_small_container_gets_a_small_inbox() {
+        let sizes = [0, 256 << 20, 1 << 30, u64::MAX].map(inbox).map(|it| (it.peers >> 20, it.clients >> 20));
+        assert_eq!(sizes, [(32, 32), (32, 48), (64, 192), (64, 192)]);
     }
 
     #[test]

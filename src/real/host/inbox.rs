@@ -34,15 +34,17 @@ use crate::storage::{JobId, JobResult, SyncTicket};
 
 /// The maximum number of queued frames, and of queued client requests.
 const EVENTS_MAX: usize = 8192;
-/// The maximum total size of the queued frames, in bytes.
+/// The usual limit on the total size of the queued frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
 /// The same limit for clients. By default, it has room for a value of the maximum size from each connection.
 const CLIENT_BYTES_MAX: usize = 192 << 20;
-/// Dividing [`EVENTS_MAX`] and [`BYTES_MAX`] by this number gives the load at which connections stop pipelining.
+/// The lowest value for either limit.
+pub const BYTES_MIN: usize = 32 << 20;
+/// Dividing [`EVENTS_MAX`] and [`Capacity::peers`] by this gives the load at which connections stop pipelining.
 const CLIENT_SHARE: usize = 2;
-/// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
-/// out clients.
-const REPAIR_MAX: usize = BYTES_MAX / 4;
+/// Once the queue holds [`Capacity::peers`] divided by this number, it stops accepting repair data from peers. Repair
+/// can wait and must not crowd out clients.
+const REPAIR_SHARE: usize = 4;
 /// The queue also stops accepting repair data at this many events. Small values reach this limit first.
 const REPAIR_EVENTS_MAX: usize = EVENTS_MAX / CLIENT_SHARE * 3 / 4;
 /// Once this many client requests are in flight across all connections, each connection may have only one in flight.
@@ -53,9 +55,24 @@ const WHOLE: usize = 1024;
 
 const _: () = {
     // The largest frame must fit in an empty inbox, and the largest request must fit in the clients' share.
-    assert!(crate::base::limits::FRAME_MAX < BYTES_MAX);
-    assert!(crate::real::redis::resp::REQUEST_MAX < CLIENT_BYTES_MAX);
+    assert!(crate::base::limits::FRAME_MAX < BYTES_MIN);
+    assert!(crate::real::redis::resp::REQUEST_MAX < BYTES_MIN);
+    // A smaller inbox would drop part of a single batch of repairs.
+    assert!(crate::base::limits::BATCH_BYTES <= BYTES_MIN / REPAIR_SHARE);
 };
+
+/// The maximum total sizes of the queued frames and of the queued client requests, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub peers: usize,
+    pub clients: usize,
+}
+
+impl Default for Capacity {
+    fn default() -> Capacity {
+        Capacity { peers: BYTES_MAX, clients: CLIENT_BYTES_MAX }
+    }
+}
 
 /// An event for the node's owner.
 #[derive(Debug)]
@@ -251,6 +268,7 @@ struct Occupancy {
 
 #[derive(Debug, Default)]
 struct Load {
+    capacity: Capacity,
     peers: Occupancy,
     clients: Occupancy,
     /// The number of client requests in progress.
@@ -293,10 +311,15 @@ pub struct Outlet {
     load: Arc<Load>,
 }
 
-/// Creates an empty queue and returns both ends.
+/// Creates an empty queue with the usual capacity and returns both ends.
 pub fn new() -> (Inbox, Outlet) {
+    with_capacity(Capacity::default())
+}
+
+/// Creates an empty queue and returns both ends.
+pub fn with_capacity(capacity: Capacity) -> (Inbox, Outlet) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let load = Arc::new(Load::default());
+    let load = Arc::new(Load { capacity, ..Load::default() });
     (Inbox { queue: sender, load: load.clone() }, Outlet { queue: receiver, waited: Duration::ZERO, load })
 }
 
@@ -304,12 +327,12 @@ impl Inbox {
     /// Queues a frame from a peer. `bytes` is the frame's length.
     pub fn offer_peer(&self, from: Sender, message: Message, bytes: usize) -> Result<(), Full> {
         let is_repair = matches!(message, Message::Store { op: NO_REPLY, .. });
-        let queue = self.queue();
-        if is_repair && (queue.bytes > REPAIR_MAX || queue.events > REPAIR_EVENTS_MAX) {
+        let (queue, bytes_max) = (self.queue(), self.load.capacity.peers);
+        if is_repair && (queue.bytes > bytes_max / REPAIR_SHARE || queue.events > REPAIR_EVENTS_MAX) {
             // The next repair round resends the data.
             return Err(Full);
         }
-        self.offer(Event::Peer { from, message }, bytes, BYTES_MAX).inspect_err(|Full| {
+        self.offer(Event::Peer { from, message }, bytes, bytes_max).inspect_err(|Full| {
             self.load.refused_frames.fetch_add(1, Ordering::Relaxed);
         })
     }
@@ -323,7 +346,7 @@ impl Inbox {
             _ => 0,
         };
         let count = event.count();
-        if self.offer(event, bytes, CLIENT_BYTES_MAX).is_err() {
+        if self.offer(event, bytes, self.load.capacity.clients).is_err() {
             self.load.refused_requests.fetch_add(count as u64, Ordering::Relaxed);
         }
     }
@@ -342,6 +365,24 @@ impl Inbox {
 
     pub fn queue(&self) -> Queue {
         self.load.queue()
+    }
+
+    /// Returns the maximum number of in-flight requests per connection, given the `queues` of a process's members,
+    /// which all have this capacity. The limit stays at `max` until the load reaches 50%, then falls to one as the load
+    /// grows. Concurrent pipelines therefore slow down instead of being rejected, and an idle connection can always
+    /// start a request.
+    pub fn depth(&self, queues: impl Iterator<Item = Queue>, max: usize) -> usize {
+        let share = |count: usize, most: usize| count.min(most) * WHOLE / most;
+        let (mut load, mut open) = (0, 0);
+        for Queue { events, bytes, requests } in queues {
+            open += requests;
+            let queued = share(events, EVENTS_MAX / CLIENT_SHARE)
+                .max(share(bytes, self.load.capacity.peers / CLIENT_SHARE));
+            // The requests of all members' connections can end up in one inbox.
+            load =
+                load.max(queued).max(share(requests, OPEN_MANY)).max(share(open, EVENTS_MAX / CLIENT_SHARE));
+        }
+        (2 * max * (WHOLE - load) / WHOLE).clamp(1, max)
     }
 
     /// Returns how long a connection must wait after each write before reading more input. The delay is zero unless the
@@ -478,21 +519,6 @@ impl Outlet {
     }
 }
 
-/// Returns the maximum number of in-flight requests per connection, given the `queues` of a process's members. The
-/// limit stays at `max` until the load reaches 50%, then falls to one as the load grows. Concurrent pipelines therefore
-/// slow down instead of being rejected, and an idle connection can always start a request.
-pub fn depth(queues: impl Iterator<Item = Queue>, max: usize) -> usize {
-    let share = |count: usize, most: usize| count.min(most) * WHOLE / most;
-    let (mut load, mut open) = (0, 0);
-    for Queue { events, bytes, requests } in queues {
-        open += requests;
-        let queued = share(events, EVENTS_MAX / CLIENT_SHARE).max(share(bytes, BYTES_MAX / CLIENT_SHARE));
-        // The requests of all members' connections can end up in one inbox.
-        load = load.max(queued).max(share(requests, OPEN_MANY)).max(share(open, EVENTS_MAX / CLIENT_SHARE));
-    }
-    (2 * max * (WHOLE - load) / WHOLE).clamp(1, max)
-}
-
 fn payload(command: &Command) -> usize {
     let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len());
     match command {
@@ -591,6 +617,18 @@ mod tests {
     }
 
     #[test]
+    fn a_small_inbox_slows_pipelines_down_before_it_refuses_anything() {
+        let (inbox, outlet) = with_capacity(Capacity { peers: 200, clients: "key".len() });
+        let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
+        for expected in [Ok(()), Ok(()), Err(Full)] {
+            assert_eq!(inbox.offer_peer(PEER, Message::LayoutWanted, 100), expected);
+            assert_eq!(inbox.depth([inbox.queue()].into_iter(), 100), 1);
+            inbox.offer_client(get(&replies));
+        }
+        assert_eq!(outlet.refused(), (2, 1));
+    }
+
+    #[test]
     fn repair_traffic_leaves_room_for_clients() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
@@ -611,7 +649,7 @@ mod tests {
     fn the_per_connection_limit_shrinks_as_the_inbox_fills() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        let limit = || depth([inbox.queue()].into_iter(), 100);
+        let limit = || inbox.depth([inbox.queue()].into_iter(), 100);
         assert_eq!(limit(), 100);
         for (open, depth) in [(OPEN_MANY / 2, 100), (OPEN_MANY / 4, 50), (OPEN_MANY / 4, 1), (OPEN_MANY, 1)] {
             inbox.begun(open);
@@ -628,8 +666,12 @@ mod tests {
 
     #[test]
     fn the_limit_depends_on_all_members_of_a_process() {
+        let (inbox, _outlet) = new();
         let queue = |events, requests| Queue { events, bytes: 0, requests };
-        assert_eq!(depth([queue(0, 0), queue(EVENTS_MAX, 0)].into_iter(), 100), 1);
-        assert_eq!([2, 8].map(|members| depth((0..members).map(|_| queue(0, OPEN_MANY / 2)), 100)), [100, 1]);
+        assert_eq!(inbox.depth([queue(0, 0), queue(EVENTS_MAX, 0)].into_iter(), 100), 1);
+        assert_eq!(
+            [2, 8].map(|members| inbox.depth((0..members).map(|_| queue(0, OPEN_MANY / 2)), 100)),
+            [100, 1]
+        );
     }
 }

@@ -72,7 +72,7 @@ impl Member {
         }
 
         let disk = Impatient::spawn(disk)?;
-        let (inbox, outlet) = inbox::new();
+        let (inbox, outlet) = inbox::with_capacity(config.inbox);
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,

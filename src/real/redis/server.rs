@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use crate::base::id::NodeId;
 use crate::node::config::Config;
 use crate::real::hex;
-use crate::real::host::inbox::{Asked, Batch, Event, Inbox, Replies, depth};
+use crate::real::host::inbox::{Asked, Batch, Event, Inbox, Replies};
 use crate::real::redis::budget::Budget;
 use crate::real::redis::clients::Roll;
 use crate::real::redis::script::scripts::Scripts;
@@ -134,7 +134,7 @@ impl Server {
 
     /// Returns how many requests a connection may have in flight now, up to `max`.
     pub fn depth(&self, max: usize) -> usize {
-        depth(self.inboxes().map(Inbox::queue), max)
+        self.inbox.depth(self.inboxes().map(Inbox::queue), max)
     }
 
     /// Returns the inbox for a key. To save a network hop, prefers a member that is a replica of the key.
