@@ -109,6 +109,11 @@ bench-lifecycle part *numbers:
     cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/lifecycle.py {{part}} {{numbers}}
 
+# Measure the peak memory of real nodes under a limit, in MiB (`just bench-memory 512 hung-reads` runs only one load).
+bench-memory limit="256" *loads:
+    cargo build --profile dist --no-default-features --features real --bin kvnode
+    benches/memory.py {{limit}} {{loads}}
+
 # Compare the slots that random layout changes move with the fewest possible.
 bench-placement:
     cargo test --release --test node pins::survey -- --ignored --nocapture
