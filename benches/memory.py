@@ -192,6 +192,15 @@ def crowd(cluster):
 
 
 @load
+def strong(cluster):
+    """one client writes values of 100 KB to 3,000 strong keys"""
+    node = cluster.grow(1)
+    for key in range(3_000):
+        node.ask("SET", f"strong:{key}", VALUE)
+        node.sample()
+
+
+@load
 def mget(cluster):
     """5 connections ask for 50 MB each in one command"""
     cluster.hoard(5, encode("MGET", *KEYS))

@@ -38,10 +38,15 @@ impl<K: Eq + Hash, V> Recent<K, V> {
         self.young.remove(key).or(old)
     }
 
+    /// Evicts the old generation and starts a new one.
+    pub fn age(&mut self) {
+        self.old = core::mem::take(&mut self.young);
+    }
+
     /// Inserts an entry. The map keeps at least the `count` most recent entries and at most twice that many.
     pub fn insert(&mut self, key: K, value: V, count: usize) {
         if self.young.len() >= count {
-            self.old = core::mem::take(&mut self.young);
+            self.age();
         }
         if count > 0 {
             self.young.insert(key, value);

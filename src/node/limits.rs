@@ -26,6 +26,8 @@ chosen_limits! {
     /// Bytes of keys and values in the operations that have replied to their clients and only wait for the remaining
     /// replicas. Beyond this limit, the oldest ones time out early.
     answered_bytes: usize = 256 << 20, 0 to u32::MAX;
+    /// Bytes of keys and values in the cache of registers (see `registers_in_hand`).
+    register_bytes: usize = 256 << 20, 0 to u32::MAX;
     /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
     forwards_remembered: usize = 16_384, 1 to 1 << 16;
     /// Hints that may be in flight, across all targets.

@@ -38,6 +38,7 @@ pub fn fit(node: &mut Config, memory: u64) {
     let (storage, limits) = (&mut node.storage, &mut node.limits);
     storage.cache_bytes = fitted(storage.cache_bytes as usize, memory / 16, 8 << 20) as u64;
     limits.answered_bytes = fitted(limits.answered_bytes, memory / 16, 16 << 20);
+    limits.register_bytes = fitted(limits.register_bytes, memory / 16, 16 << 20);
     // Hints are on disk, but each takes about 270 bytes in their index, which gets a quarter of the remaining memory.
     limits.hints_max = fitted(limits.hints_max, memory.saturating_sub(OTHER_BYTES) / 1024, 1 << 16);
     // The core accepts no lower limit.
@@ -106,6 +107,7 @@ mod tests {
     #[test]
     fn a_small_container_gets_a_small_cache_and_keeps_few_hints() {
         assert_eq!(defaults().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 32]);
+        assert_eq!(defaults().map(|node| node.limits.register_bytes >> 20), [16, 16, 32, 64, 256]);
         assert_eq!(defaults().map(|node| node.limits.hints_bytes_max >> 20), [256; 5]);
         assert_eq!(defaults().map(|node| node.limits.hints_max >> 10), [64, 128, 384, 896, 4096]);
     }

@@ -281,7 +281,7 @@ impl Registers {
             }
             RoundPhase::Accept(state) if round.poll.is_chosen() => {
                 let (state, replicas) = (state.clone(), round.poll.acks());
-                self.hand.put(key, state, ctx.config.limits.registers_in_hand);
+                self.hand.put(key, state, &ctx.config.limits);
                 self.finish(key, replicas, replica, ctx);
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
@@ -301,7 +301,7 @@ impl Registers {
             Some(_) => self.ask_for_promises(key, ctx),
             None => {
                 if is_promised {
-                    self.hand.put(key, state.clone(), ctx.config.limits.registers_in_hand);
+                    self.hand.put(key, state.clone(), &ctx.config.limits);
                 }
                 let replicas = round.poll.acks();
                 self.finish(key, replicas, replica, ctx);
