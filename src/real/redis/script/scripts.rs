@@ -32,10 +32,13 @@ impl Scripts {
         Ok(hash)
     }
 
-    /// Looks up a script by its hash, ignoring case.
+    /// Looks up a script by its hash, ignoring case. This counts as a use, which delays the eviction of the script.
     pub fn find(&self, hash: &[u8]) -> Option<Bytes> {
         let hash = String::from_utf8_lossy(hash).to_ascii_lowercase();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&hash).cloned()
+        let mut scripts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let code = scripts.remove(&hash)?;
+        scripts.insert(hash, code.clone(), SCRIPTS_KEPT);
+        Some(code)
     }
 
     pub fn clear(&self) {
@@ -52,6 +55,16 @@ pub fn sha1_hex(text: &[u8]) -> String {
 mod tests {
     use super::*;
     use std::format;
+
+    #[test]
+    fn a_script_in_use_is_not_evicted() {
+        let scripts = Scripts::default();
+        let hash = scripts.add(&"return".into()).expect("a short script");
+        for number in 0..3 * SCRIPTS_KEPT {
+            scripts.add(&format!("return {number}").as_str().into()).expect("a short script");
+            assert!(scripts.find(hash.as_bytes()).is_some(), "{number}");
+        }
+    }
 
     #[test]
     fn the_oldest_script_is_evicted_first() {
