@@ -78,6 +78,9 @@ const AS_IN_REDIS: &[(&str, &str)] = &[
     ("INCR k", "QUEUED"),
     ("SADD k x", "QUEUED"),
     ("EXEC", "[OK :2 -WRONGTYPE Operation against a key holding the wrong kind of value]"),
+    ("MULTI", "OK"),
+    ("COPY k k", "QUEUED"),
+    ("EXEC", "[-ERR source and destination objects are the same]"),
     ("FLUSHALL", "OK"),
     ("DBSIZE", ":0"),
 ];

@@ -74,10 +74,7 @@ fn copy(args: &[&[u8]]) -> Result<Action, String> {
         }
     }
     let (from, to) = (Bytes::new(args[0]), Bytes::new(args[1]));
-    if from == to {
-        return Err("ERR source and destination objects are the same".to_owned());
-    }
-    if !replaces {
+    if !replaces && from != to {
         return Err(
             "UNSUPPORTED COPY without REPLACE needs a single node to decide whether the key exists: \
                     add REPLACE"
@@ -86,6 +83,10 @@ fn copy(args: &[&[u8]]) -> Result<Action, String> {
     }
     let touches = vec![Touch::read(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
+        // As in Redis, this error does not abort a transaction.
+        if from == to {
+            return Err("ERR source and destination objects are the same".to_owned());
+        }
         let held = node.read(&from).await?;
         if held.exists() {
             replace(&node, &to, held.content, held.until).await?;
