@@ -132,6 +132,11 @@ fn rejected_commands_change_nothing(client: &mut Client) {
     for line in ["RENAME a strong:kept", "SUNIONSTORE kept a b c"] {
         assert!(say(client, line).starts_with("-REJECTED"), "{line}");
     }
+    for name in ["HSET", "HINCRBY", "HINCRBYFLOAT"] {
+        assert!(!say(client, &format!("{name} h {} 1", &large[..1024])).starts_with('-'), "{name}");
+        let reply = say(client, &format!("{name} h {} 1", &large[..1025]));
+        assert_eq!(reply, "-REJECTED a field name cannot exceed 1024 bytes");
+    }
     for line in ["SELECT 1", "DEL kept", "FLUSHDB"] {
         assert!(say(client, line).contains("only one database"), "{line}");
     }

@@ -12,7 +12,7 @@ use crate::causal::types::view::Leaf;
 use crate::real::redis::action::Action;
 use crate::real::redis::chance;
 use crate::real::redis::commands::strings::is_soon;
-use crate::real::redis::commands::{BOTH, change, edit, numbers, owned, wrong_number};
+use crate::real::redis::commands::{BOTH, change, check_field, edit, numbers, owned, wrong_number};
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::held::{WRONG_TYPE, field, text_of};
 use crate::real::redis::keys::Touch;
@@ -118,6 +118,7 @@ fn hstrlen(args: &[&[u8]]) -> Result<Action, String> {
 }
 
 fn hincrbyfloat(args: &[&[u8]]) -> Result<Action, String> {
+    check_field(args[1])?;
     if is_infinite(args[2]) {
         return Err("ERR value is NaN or Infinity".to_owned());
     }

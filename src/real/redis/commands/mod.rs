@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
-use crate::base::limits::EDITS_MAX;
+use crate::base::limits::{EDITS_MAX, KEY_MAX};
 use crate::causal::types::edit::{Edit, Update};
 use crate::node::request::Command;
 use crate::real::host::clock::wall;
@@ -39,9 +39,20 @@ fn edit(field: Option<&[u8]>, update: Update) -> Edit {
     Edit { field: field.map(Bytes::new), update }
 }
 
+/// Rejects an overlong field name. The node would reject it too, but without naming the cause.
+fn check_field(name: &[u8]) -> Result<(), String> {
+    if name.len() > KEY_MAX {
+        return Err(std::format!("REJECTED a field name cannot exceed {KEY_MAX} bytes"));
+    }
+    Ok(())
+}
+
 /// Returns an action that applies `edits` to a key. Depending on `shape`, the reply is either `OK` or the result of the
 /// edits. If the edits do not fit in one request, they are applied in several steps.
 fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
+    if let Err(error) = edits.iter().filter_map(|edit| edit.field.as_deref()).try_for_each(check_field) {
+        return Action::Reply(Value::Error(error));
+    }
     if edits.len() <= EDITS_MAX {
         return Action::ask(shape, Few::one(request(key, Command::Edit { edits })));
     }
