@@ -90,6 +90,7 @@ impl Clients {
             unread: None,
             unauthenticated: 0,
             ended: false,
+            is_gone: false,
             rests_until: None,
         };
         let account = connection.session.account().clone();
@@ -139,6 +140,19 @@ async fn stall(patience: Duration) {
     tokio::time::sleep(patience).await;
 }
 
+/// Like [`Transport::exchange`], but only reads if `output` is `None`: TLS would keep failing to flush its buffer.
+async fn exchange(
+    transport: &mut Transport,
+    output: Option<&[u8]>,
+    input: Option<&mut Vec<u8>>,
+) -> io::Result<Exchanged> {
+    match (output, input) {
+        (Some(output), input) => transport.exchange(output, input).await,
+        (None, Some(input)) => transport.read_buf(input).await.map(Exchanged::Received),
+        (None, None) => std::future::pending().await,
+    }
+}
+
 async fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
     permits.clone().acquire_owned().await.ok()
 }
@@ -171,6 +185,8 @@ struct Connection {
     unauthenticated: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
+    /// Whether replies can no longer be delivered. As in Redis, the commands that have arrived still run.
+    is_gone: bool,
     /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes,
     /// and for [`PIPELINE_REST`].
     rests_until: Option<Instant>,
@@ -223,12 +239,14 @@ impl Connection {
                     }
                 }
                 () = sleep_until(self.rests_until), if self.rests_until.is_some() => self.rests_until = None,
-                exchanged = self.transport.exchange(
-                    &self.output[self.written..],
+                exchanged = exchange(
+                    &mut self.transport,
+                    (!self.is_gone).then_some(&self.output[self.written..]),
                     room.then_some(&mut self.input),
-                ) => match exchanged? {
-                    Exchanged::Sent(bytes) => self.wrote(bytes),
-                    Exchanged::Received(bytes) => {
+                ) => match exchanged {
+                    Err(error) => self.note_failure(&error),
+                    Ok(Exchanged::Sent(bytes)) => self.wrote(bytes),
+                    Ok(Exchanged::Received(bytes)) => {
                         self.traffic.received.add(bytes);
                         self.note_progress(bytes);
                         self.ended = bytes == 0;
@@ -251,6 +269,13 @@ impl Connection {
         }
         self.unread.take_if(|(_, progress)| *progress >= PROGRESS_MIN);
         self.unread.get_or_insert_with(|| (Instant::now(), 0)).0.elapsed()
+    }
+
+    /// Gives up on sending. After a reset, reading continues until it fails too, because the kernel may hold commands.
+    fn note_failure(&mut self, error: &io::Error) {
+        let is_reset = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+        self.ended |= self.is_gone || !is_reset;
+        self.is_gone = true;
     }
 
     fn note_progress(&mut self, bytes: usize) {
@@ -294,7 +319,7 @@ impl Connection {
             let before = self.output.len();
             self.session.write(&mut self.output);
             let is_longer = self.output.len() > before;
-            let has_sent = self.send()?;
+            let has_sent = self.send();
             if taken == 0 && !is_longer && !has_sent {
                 break;
             }
@@ -321,18 +346,22 @@ impl Connection {
     }
 
     /// Sends as many replies as the socket accepts without blocking (nearly always all of them). Returns whether
-    /// anything was sent.
-    fn send(&mut self) -> io::Result<bool> {
+    /// anything was sent, or discarded because the client is gone.
+    fn send(&mut self) -> bool {
         let mut has_sent = false;
         while !self.output.is_empty() {
+            if self.is_gone {
+                (self.output, self.written, self.unread) = (Vec::new(), 0, None);
+                return true;
+            }
             match self.transport.try_write(&self.output[self.written..]) {
                 Ok(bytes) => self.wrote(bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error),
+                Err(error) => self.note_failure(&error),
             }
             has_sent = true;
         }
-        Ok(has_sent)
+        has_sent
     }
 
     fn wrote(&mut self, bytes: usize) {
@@ -395,6 +424,22 @@ mod tests {
                 None => tokio::time::sleep(Duration::from_millis(1)).await,
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_pipeline_runs_to_its_end_after_the_client_has_closed() {
+        let (inbox, mut outlet) = inbox::new();
+        let (keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        client.write_all(&b"INCR k\r\n".repeat(10)).await.expect("the connection is open");
+        drop((client, stop));
+        let all = async {
+            for _ in 0..10 {
+                assert_eq!(&*next(&mut outlet).await, b"k");
+            }
+            keep.closed().await;
+        };
+        tokio::time::timeout(PATIENCE * 50, all).await.expect("all commands run, and the connection ends");
     }
 
     #[tokio::test]
