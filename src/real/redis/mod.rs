@@ -29,6 +29,7 @@ pub mod kv;
 pub mod lifetime;
 pub mod one_key;
 pub mod options;
+pub mod overwrite;
 pub mod parameters;
 pub mod peek;
 pub mod pending;
