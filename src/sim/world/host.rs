@@ -336,7 +336,7 @@ impl Host {
 
     /// Passes one input to the node.
     pub fn step(&mut self, input: Input, now: Instant, out: &mut Outbox) {
-        debug_assert!(self.busy_until <= now, "the processor should be idle before a step");
+        assert!(self.busy_until <= now, "the processor should be idle before a step");
         let Some(node) = &mut self.node else { return };
         self.impairments.met().extend(self.clock.faults());
         let (fill, free) = (self.disk.fill(), self.disk.free());

@@ -143,8 +143,9 @@ impl World {
         for job in core::mem::take(&mut host.impairments.slices) {
             self.queue.schedule(now, Event::Slice { node: number, boot, job });
         }
-        if !host.inbox.is_empty() && host.turn.is_none_or(|turn| turn > host.busy_until.max(now)) {
-            let at = host.busy_until.max(now);
+        // The current step may now end earlier, or later if another slowdown has begun meanwhile.
+        let at = host.busy_until.max(now);
+        if !host.inbox.is_empty() && host.turn != Some(at) {
             host.turn = Some(at);
             self.queue.schedule(at, Event::Ready { node: number, boot });
         }
