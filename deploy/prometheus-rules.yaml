@@ -33,7 +33,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "On {{ $labels.instance }}, strong keys and strict quorums fail in {{ $value }} of 16384 slots."
+          summary: "On {{ $labels.instance }}, strong keys fail for lack of a majority in {{ $value }} of 16384 slots."
       - alert: KvnodeReplicasMissing
         expr: max(kvnode_slots_short) > 0
         for: 30m

@@ -264,6 +264,18 @@ impl Look<'_> {
             .collect()
     }
 
+    /// Returns the nodes that are up but [may not vote](crate::node::replica::votes::may_vote) on strong keys, because
+    /// a layout in force lists an earlier disk of theirs.
+    pub fn without_strong_vote(self) -> Vec<NodeId> {
+        let Some(placement) = self.placement() else { return Vec::new() };
+        let cards = self.cluster.view().members().into_iter().map(|(card, _)| card);
+        let reborn = cards.filter(|card| {
+            let mut listed = placement.history().layouts().iter().filter_map(|it| it.member(card.node));
+            listed.any(|member| member.birth != card.birth)
+        });
+        reborn.map(|card| card.node).filter(|&node| self.is_usable(node)).collect()
+    }
+
     fn lacks_layout(self, node: NodeId) -> bool {
         let standing = self.cluster.view().standing(node);
         let is_behind = |placement: &Placement| {

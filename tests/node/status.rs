@@ -10,11 +10,13 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
+use kvsim::node::request::Outcome;
 use kvsim::node::wire::Sender;
 use kvsim::quorum::ballot::{self, Ballot};
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
-use kvsim::real::host::report::{Outage, slots_served};
+use kvsim::real::host::outage::Outage;
+use kvsim::real::host::report::slots_served;
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -487,4 +489,31 @@ fn the_status_warns_while_a_stand_in_has_no_room_for_hints() {
     table.heal();
     table.advance(A_WHILE);
     assert!(!warns(&table));
+}
+
+/// Restarts node 3 on an empty disk, and stops node 2 once node 3 has its data back.
+fn wipe_one_and_stop_another(table: &mut Table) {
+    let config = table.crash(3);
+    table.disks.insert(3, SimDisk::new());
+    table.boot(config).expect("an empty disk");
+    table.advance(A_WHILE);
+    assert!(table.nodes[&3].look().is_complete());
+    assert_eq!(Outage::of(table.nodes[&1].look()), Outage::default());
+    table.crash(2);
+    table.advance(A_WHILE);
+}
+
+#[test]
+fn a_replica_without_a_vote_does_not_count_towards_the_majority_for_strong_keys() {
+    let mut table = Table::with(3, |config| config.join = Join::Manual);
+    wipe_one_and_stop_another(&mut table);
+    for node in [1, 3] {
+        assert_eq!(
+            Outage::of(table.nodes[&node].look()),
+            Outage { unreadable: 0, without_majority: SLOTS.into() }
+        );
+    }
+    let (_, text) = status(&table);
+    assert!(text.contains("strong keys fail in 16384 of") && text.contains("n3 cannot vote"), "{text}");
+    assert!(!matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. })));
 }

@@ -154,7 +154,7 @@ fn slots(out: &mut Metrics, report: &Report) {
     out.gauge("slots_unreadable", "The number of slots without any live replica.", report.outage.unreadable);
     out.gauge(
         "slots_without_majority",
-        "The number of slots with too few live replicas for strong keys.",
+        "The number of slots with too few live replicas that can vote on strong keys.",
         report.outage.without_majority,
     );
 }

@@ -15,6 +15,7 @@ use crate::node::input::Input;
 use crate::node::look::Look;
 use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
+use crate::real::host::outage::Outage;
 use crate::ring::placement::Placement;
 
 /// A query or change request that an operator sends to the cluster through any node.
@@ -30,7 +31,7 @@ pub enum Ask {
 pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Input>), String> {
     let status = look.status();
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
-        return Ok((describe(look, &status, now).to_string(), None));
+        return Ok((describe(look, &status, Outage::of(look), now).to_string(), None));
     };
     if look.has_plan() && matches!(changes[..], [Change::Abort { .. }]) {
         let input = matches!(ask, Ask::Order(_))
@@ -63,7 +64,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
 }
 
 /// Returns the cluster's members and state, as seen by this node.
-pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
+pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();
     let members: Vec<Value> = status
         .members
@@ -107,6 +108,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "changing": placement.is_some_and(|placement| placement.history().is_changing()),
         "members": members,
         "slots_short": status.slots_short,
+        "slots_without_majority": outage.without_majority,
         "hints": status.hints,
         "hints_full": look.is_full_of_hints(),
         "rebuilding": status.rebuilding,
@@ -122,6 +124,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "missing_majority": names(&look.missing_majority()),
         "may_force": look.may_force(),
         "without_vote": names(&look.without_vote()),
+        "without_strong_vote": names(&look.without_strong_vote()),
         "changed_members": names(&look.changed_members()),
         "clock_error_ms": status.clock_error_millis,
         "sweep_waits_for": names(&look.sweep_waits_for()),

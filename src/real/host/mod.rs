@@ -19,6 +19,7 @@ pub mod journal;
 pub mod listen;
 pub mod member;
 pub mod orders;
+pub mod outage;
 pub mod owner;
 pub mod report;
 pub mod seat;

@@ -1,7 +1,7 @@
 //! [`Report`]: everything that the HTTP port shows about a node.
 
 use std::boxed::Box;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -17,7 +17,7 @@ use crate::node::status::Status;
 use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
-use crate::ring::layout::Layout;
+use crate::real::host::outage::Outage;
 use crate::ring::preference::stand_ins;
 use crate::storage::Statistics;
 
@@ -41,49 +41,18 @@ pub struct Report {
     pub queue: Queue,
 }
 
-/// The slots whose missing replicas no stand-in can make up for. A replica is live if it
-/// [answers reads](Look::answers_reads).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outage {
-    /// The number of slots without any live replica. Their earlier data cannot be read.
-    pub unreadable: usize,
-    /// The number of slots without a majority of live replicas. Their strong keys can be neither read nor changed.
-    pub without_majority: usize,
-}
-
-impl Outage {
-    pub fn of(look: Look) -> Outage {
-        let mut outage = Outage::default();
-        let Some(placement) = look.placement() else { return outage };
-        let nodes = placement.history().layouts().iter().flat_map(Layout::nodes);
-        let answering: BTreeSet<NodeId> = nodes.filter(|&node| look.answers_reads(node)).collect();
-        for run in placement.runs() {
-            let slot = Slot(run.start);
-            let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();
-            let (live, all) = (replicas.mask(|node| answering.contains(&node)), [replicas.mask(|_| true)]);
-            let mut sets = placement.sets(slot).unwrap_or(&all).iter();
-            if live & replicas.mask(|node| !placement.gains(node, slot)) == 0 {
-                outage.unreadable += run.len();
-            }
-            if sets.any(|set| 2 * (set & live).count_ones() <= set.count_ones()) {
-                outage.without_majority += run.len();
-            }
-        }
-        outage
-    }
-}
-
 impl Report {
     pub fn new(look: Look, counters: &Counters, uptime: Duration, queue: Queue) -> Box<Report> {
         let (status, now) = (look.status(), Instant::ZERO + uptime);
         let slots = (0..SLOTS).step_by(usize::from(SLOTS) / SHOWN);
         let first = |slot| look.replicas_of(Slot(slot)).first().map(ToString::to_string);
+        let outage = Outage::of(look);
         Box::new(Report {
-            cluster: cluster::describe(look, &status, now),
+            cluster: cluster::describe(look, &status, outage, now),
             repair_age: look.repair_age(now),
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
-            outage: Outage::of(look),
+            outage,
             status,
             storage: look.storage(),
             counters: counters.clone(),

@@ -202,6 +202,7 @@ fn status(reply: &Value) -> String {
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
     }
+    out += &strong_votes(reply);
     out += &outdated(reply, members);
     if reply["pending"] == true {
         let _infallible = writeln!(out, "pending: {PENDING}");
@@ -261,6 +262,17 @@ fn successors(members: &[Value]) -> String {
         ))
     });
     advice.collect()
+}
+
+/// Describes the slots whose strong keys are unavailable, and the members that are up but cannot vote on them.
+fn strong_votes(reply: &Value) -> String {
+    let slots = reply["slots_without_majority"].as_u64().filter(|&slots| slots > 0).map(|slots| {
+        format!("WARNING: strong keys fail in {slots} of 16384 slots, because too few replicas can vote\n")
+    });
+    let nodes = spaced(&reply["without_strong_vote"]).map(|nodes| {
+        format!("{nodes} cannot vote on strong keys until every layout in force lists their new or restored disks\n")
+    });
+    slots.into_iter().chain(nodes).collect()
 }
 
 /// Names the members whose settings are not in effect yet.
