@@ -517,3 +517,18 @@ fn a_replica_without_a_vote_does_not_count_towards_the_majority_for_strong_keys(
     assert!(text.contains("strong keys fail in 16384 of") && text.contains("n3 cannot vote"), "{text}");
     assert!(!matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. })));
 }
+
+#[test]
+fn a_member_regains_its_vote_while_a_shared_host_is_held_back() {
+    let mut table = Table::new(3);
+    for node in [1, 2] {
+        let mut config = table.crash(node);
+        config.site.host = Some("box".into());
+        table.boot(config).expect("the node starts");
+    }
+    table.advance(A_WHILE);
+    wipe_one_and_stop_another(&mut table);
+    let (reply, text) = status(&table);
+    assert!(reply["replicas_now"] == 3 && !text.contains("cannot vote"), "{text}");
+    assert!(matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. })));
+}

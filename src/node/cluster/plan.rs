@@ -259,8 +259,8 @@ fn defer_first_zones(members: &mut [Member], current: &Layout, known: &[(&Card, 
     }
 }
 
-/// Returns the next layout, or `None` if it would change nothing, has to wait, or would needlessly reduce the number of
-/// copies. A mistake in the `host` settings must not do that on its own.
+/// Returns the next layout, or `None` if it would change nothing or has to wait. A change that would needlessly reduce
+/// the number of copies is held back, because a mistake in the `host` settings must not do that on its own.
 fn successor(
     placement: &Placement,
     (n, mut members, lost): (u8, Vec<Member>, Vec<NodeId>),
@@ -284,8 +284,21 @@ fn successor(
     }
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
-    let loses_copies = |next: &Layout| is_optional && next.copies() < current.copies();
-    Some(current.next(n, members, lost)).filter(|next| !next.as_ref().is_ok_and(loses_copies))
+    match current.next(n, members, lost) {
+        Ok(next) if is_optional && next.copies() < current.copies() => only_new_disks(&next, placement),
+        next => Some(next),
+    }
+}
+
+/// Returns a layout that takes nothing from `held_back` but the members' new disks, if there are any. A member has no
+/// vote until a layout lists its disk, so that part must not wait for an operator.
+fn only_new_disks(held_back: &Layout, placement: &Placement) -> Option<Result<Layout, LayoutError>> {
+    let current = placement.layout();
+    let renewed =
+        |old: &Member| Member { birth: held_back.member(old.node).unwrap_or(old).birth, ..old.clone() };
+    let members: Vec<Member> = current.members().iter().map(renewed).collect();
+    let lost = all_lost(Vec::new(), &members, placement);
+    (members != current.members()).then(|| current.next(current.n, members, lost))
 }
 
 /// Returns whether a new member would keep the total capacity within its limit. A node that does not fit must be left
