@@ -13,6 +13,7 @@ use kvsim::node::message::Message;
 use kvsim::node::request::Outcome;
 use kvsim::node::wire::Sender;
 use kvsim::quorum::ballot::{self, Ballot};
+use kvsim::quorum::tally::Level;
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
 use kvsim::real::host::outage::Outage;
@@ -531,4 +532,18 @@ fn a_member_regains_its_vote_while_a_shared_host_is_held_back() {
     let (reply, text) = status(&table);
     assert!(reply["replicas_now"] == 3 && !text.contains("cannot vote"), "{text}");
     assert!(matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. })));
+}
+
+#[test]
+fn a_removal_is_refused_if_too_few_replicas_would_remain_for_the_defaults() {
+    let cluster = |w| Table::with(3, |config| config.consistency.w = Level::Count(w));
+    let remove = |table: &Table, order| refusal(table, Change::Member(order, "n3".into()));
+    assert_eq!(remove(&cluster(2), Order::Leave), None);
+    let mut table = cluster(3);
+    let error = remove(&table, Order::Leave).expect("the change is refused");
+    assert!(error.contains("w = 3") && error.contains("too few hosts"), "{error}");
+    assert_eq!(remove(&table, Order::ForceLeave), None);
+    table.crash(3);
+    table.advance(A_WHILE);
+    assert_eq!(remove(&table, Order::Leave), None);
 }

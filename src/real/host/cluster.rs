@@ -54,6 +54,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
         orders::check_abort(&orders, placement)?;
     }
     orders::check_availability(&orders, look, placement, &after)?;
+    orders::check_copies(&orders, look, placement.layout(), after.layout())?;
     if changes.iter().all(|change| matches!(change, Change::Member(..))) {
         orders::check_room(&orders, look, placement, &after)?;
     }

@@ -161,6 +161,24 @@ pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, S
     next.ok_or_else(|| lost_majority(look).unwrap_or_else(|| BUSY.into()))
 }
 
+/// Returns whether the orders only remove members that are unresponsive or that the operator forces out.
+fn is_repair(orders: &Orders, look: Look) -> bool {
+    let is_gone = |(&node, &order): (&NodeId, &Order)| {
+        order == Order::ForceLeave || order == Order::Leave && !look.is_usable(node)
+    };
+    !orders.gone.is_empty() || orders.n.is_none() && !orders.updates && orders.nodes.iter().all(is_gone)
+}
+
+/// Returns an error if too few hosts would remain for this node's defaults. Repairs and aborts are always allowed,
+/// because they may be the only way to end a change.
+pub fn check_copies(orders: &Orders, look: Look, before: &Layout, after: &Layout) -> Result<(), String> {
+    if after.copies() >= before.copies() || orders.aborts || is_repair(orders, look) {
+        return Ok(());
+    }
+    check_defaults(after.copies() as u8, look)
+        .map_err(|error| format!("{error}, or add a member, because this change would leave too few hosts"))
+}
+
 /// Returns an error if slots that have a responsive majority would lose it, because their keys would become
 /// unavailable. The members might then be unable to undo the change, too. Removing a dead member is always allowed.
 pub fn check_availability(
@@ -169,11 +187,7 @@ pub fn check_availability(
     before: &Placement,
     after: &Placement,
 ) -> Result<(), String> {
-    let is_repair = |(&node, &order): (&NodeId, &Order)| {
-        order == Order::ForceLeave || order == Order::Leave && !look.is_usable(node)
-    };
-    if !orders.gone.is_empty() || orders.n.is_none() && !orders.updates && orders.nodes.iter().all(is_repair)
-    {
+    if is_repair(orders, look) {
         return Ok(());
     }
     let has_majority =
