@@ -90,7 +90,7 @@ impl Clients {
             unread: None,
             unauthenticated: 0,
             ended: false,
-            is_gone: false,
+            gone_since: None,
             rests_until: None,
         };
         let account = connection.session.account().clone();
@@ -185,8 +185,9 @@ struct Connection {
     unauthenticated: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
-    /// Whether replies can no longer be delivered. As in Redis, the commands that have arrived still run.
-    is_gone: bool,
+    /// Since when replies can no longer be delivered. As in Redis, the commands that have arrived still run, but only
+    /// for [`STALL`]: during an outage, each may take a whole timeout, and abandoned connections would pile up.
+    gone_since: Option<Instant>,
     /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes,
     /// and for [`PIPELINE_REST`].
     rests_until: Option<Instant>,
@@ -228,10 +229,12 @@ impl Connection {
                 is_full && !self.output.is_empty() && self.session.is_known() && self.long_pipeline.is_none();
             self.input.reserve(if room { READ } else { 0 });
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
+            let gives_up = self.gone_since.map(|since| since + patience);
             let patience = patience.saturating_sub(self.unread_for());
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
+                () = sleep_until(gives_up), if gives_up.is_some() => return Err(io::ErrorKind::TimedOut.into()),
                 Some(answers) = self.answers.recv() => {
                     self.session.answer(answers);
                     while let Ok(answers) = self.answers.try_recv() {
@@ -241,7 +244,7 @@ impl Connection {
                 () = sleep_until(self.rests_until), if self.rests_until.is_some() => self.rests_until = None,
                 exchanged = exchange(
                     &mut self.transport,
-                    (!self.is_gone).then_some(&self.output[self.written..]),
+                    self.gone_since.is_none().then_some(&self.output[self.written..]),
                     room.then_some(&mut self.input),
                 ) => match exchanged {
                     Err(error) => self.note_failure(&error),
@@ -274,8 +277,8 @@ impl Connection {
     /// Gives up on sending. After a reset, reading continues until it fails too, because the kernel may hold commands.
     fn note_failure(&mut self, error: &io::Error) {
         let is_reset = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
-        self.ended |= self.is_gone || !is_reset;
-        self.is_gone = true;
+        self.ended |= self.gone_since.is_some() || !is_reset;
+        self.gone_since.get_or_insert_with(Instant::now);
     }
 
     fn note_progress(&mut self, bytes: usize) {
@@ -350,7 +353,7 @@ impl Connection {
     fn send(&mut self) -> bool {
         let mut has_sent = false;
         while !self.output.is_empty() {
-            if self.is_gone {
+            if self.gone_since.is_some() {
                 (self.output, self.written, self.unread) = (Vec::new(), 0, None);
                 return true;
             }
@@ -397,6 +400,10 @@ mod tests {
 
     /// Returns a new client whose requests are queued in `inbox`.
     async fn client(inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
+        client_with(PATIENCE, inbox, stop).await
+    }
+
+    async fn client_with(patience: Duration, inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = Listener::open("clients", any).await.expect("a port is available");
         let address = listener.address().expect("the port is open").to_string();
@@ -405,7 +412,7 @@ mod tests {
         let node = Config::new(Default::default(), crate::base::id::Address("a:1".into()));
         let clients = Clients(Server::new(inbox.clone(), node.into(), Default::default()));
         let (proof, _) = Strangers::default().enter(from.ip());
-        tokio::spawn(clients.converse(served, proof, PATIENCE, stop.clone()));
+        tokio::spawn(clients.converse(served, proof, patience, stop.clone()));
         client
     }
 
@@ -430,7 +437,7 @@ mod tests {
     async fn a_pipeline_runs_to_its_end_after_the_client_has_closed() {
         let (inbox, mut outlet) = inbox::new();
         let (keep, stop) = watch::channel(false);
-        let mut client = client(&inbox, &stop).await;
+        let mut client = client_with(STALL, &inbox, &stop).await;
         client.write_all(&b"INCR k\r\n".repeat(10)).await.expect("the connection is open");
         drop((client, stop));
         let all = async {
@@ -440,6 +447,18 @@ mod tests {
             keep.closed().await;
         };
         tokio::time::timeout(PATIENCE * 50, all).await.expect("all commands run, and the connection ends");
+    }
+
+    #[tokio::test]
+    async fn a_slow_pipeline_does_not_outlive_its_client_for_long() {
+        let (inbox, _outlet) = inbox::new();
+        let (keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        client.write_all(b"PING\r\nINCR k\r\n").await.expect("the connection is open");
+        // Closing with an unread reply resets the connection.
+        client.peek(&mut [0]).await.expect("the node replies");
+        drop((client, stop));
+        tokio::time::timeout(PATIENCE * 50, keep.closed()).await.expect("the connection ends");
     }
 
     #[tokio::test]
