@@ -22,6 +22,16 @@ fn error(client: &mut Client, words: &[&str]) -> String {
     }
 }
 
+fn only_one_client_can_claim_a_strong_key_by_renaming_it(a: &mut Client, b: &mut Client) {
+    for round in 0..10 {
+        let job = format!("strong:job{round}");
+        a.insist(&["SET", &job, "work"]);
+        a.send(&["RENAME", &job, "strong:a"]);
+        let replies = [b.call(&["RENAME", &job, "strong:b"]), a.receive().expect("a reply")];
+        assert!(replies.iter().any(Value::is_error), "{replies:?}");
+    }
+}
+
 /// Checks that a client can read its own edits through any node, in both Redis protocol versions. The reply to an edit
 /// with `FULL` contains a context, and a read with this context returns the edited value.
 fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client) {
@@ -155,6 +165,7 @@ fn counters_sets_and_maps_work_through_any_node() {
     assert_eq!(c.call(&["GET", "tags"]), Value::from("plain now"));
 
     a_client_reads_its_own_edits_through_any_node(&mut a, &mut b);
+    only_one_client_can_claim_a_strong_key_by_renaming_it(&mut a, &mut b);
 
     // A counter survives even if all nodes are killed. After a delete, it restarts from zero.
     nodes.iter_mut().for_each(Node::kill);

@@ -28,11 +28,18 @@ pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
         Shape::Get => one(outcomes, |outcome| text_of(Held::of(outcome).map_err(|failure| error(&failure))?)),
         Shape::Look(how) => one(outcomes, |outcome| show(outcome, how)),
         Shape::Each(how) => {
-            let shown = outcomes.into_iter().map(|outcome| show(outcome, how).map_err(Value::Error));
+            let shown = outcomes.into_iter().map(|outcome| match outcome {
+                // One key with several types must not hide the other keys.
+                Outcome::Rejected(Rejection::Type { .. }) => Ok(Value::Null),
+                _ => show(outcome, how).map_err(Value::Error),
+            });
             shown.collect::<Result<Vec<_>, _>>().map_or_else(|error| error, Value::Array)
         }
         Shape::Exists => {
-            let exists = |outcome| Held::of(outcome).map(|held| i64::from(held.exists()));
+            let exists = |outcome| match outcome {
+                Outcome::Rejected(Rejection::Type { .. }) => Ok(1),
+                _ => Held::of(outcome).map(|held| i64::from(held.exists())),
+            };
             let count: Result<i64, Outcome> = outcomes.into_iter().map(exists).sum();
             count.map_or_else(|failure| Value::Error(error(&failure)), Value::Integer)
         }
@@ -308,6 +315,17 @@ mod tests {
     fn exists_and_del_return_the_number_of_keys() {
         assert_eq!(reply(&Shape::Exists, vec![found(&[("v", 1, 1)]), found(&[])]), Value::Integer(1));
         assert_eq!(reply(&Shape::Del, vec![written(), written()]), Value::Integer(2));
+    }
+
+    #[test]
+    fn a_key_with_several_types_exists_and_does_not_spoil_a_batch() {
+        let holds = crate::causal::types::part::Holds::Map;
+        let outcomes = || vec![rejected(Rejection::Type { holds }), found(&[("v", 1, 1)])];
+        assert_eq!(
+            reply(&Shape::Each(text()), outcomes()),
+            Value::Array(vec![Value::Null, Value::bulk("v")])
+        );
+        assert_eq!(reply(&Shape::Exists, outcomes()), Value::Integer(2));
     }
 
     #[test]

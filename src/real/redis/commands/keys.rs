@@ -34,7 +34,10 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("COPY", -3, "write denyoom", TWO, copy)
         .differs("Requires `REPLACE`; otherwise, the result would depend on whether the target exists."),
-    Spec::new("RENAME", 3, "write", TWO, rename).but("The value briefly exists under both keys."),
+    Spec::new("RENAME", 3, "write", TWO, rename).but(
+        "The value briefly exists under both keys, and a concurrent `EXPIRE` can be lost. Concurrent \
+         renames of one key can each leave a copy; if the key is strong, only one gets `OK`.",
+    ),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),
     Spec::new("MEMORY", -2, "readonly", (2, 2, 1), memory)
@@ -100,11 +103,11 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
     let (from, to) = (Bytes::new(args[0]), Bytes::new(args[1]));
     let touches = vec![Touch::write(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        for attempt in 0..ATTEMPTS {
+        for _ in 0..ATTEMPTS {
             let Held { content, context, until, .. } = node.read(&from).await?;
             match content {
-                Content::Nothing if attempt == 0 => return Err("ERR no such key".to_owned()),
-                Content::Nothing => return Ok(Value::Simple("OK")),
+                // After the first attempt, another client has taken the key, and only that client may get `OK`.
+                Content::Nothing => return Err("ERR no such key".to_owned()),
                 _ if from == to => return Ok(Value::Simple("OK")),
                 _ => replace(&node, &to, content, until).await?,
             }

@@ -58,7 +58,8 @@ pub const TABLE: &[Spec] = &[
          clients take the chosen members first four times in a row, the command fails with `OVERLOADED`.",
     ),
     Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
-        "The member is briefly in both sets. If two nodes move it in opposite directions at once, it can be lost.",
+        "The member is briefly in both sets. If two nodes move it at once, it can end up in both targets, \
+         or be lost if the directions are opposite.",
     ),
     Spec::new("SINTER", -2, "readonly", ALL, |keys| Ok(combine(keys, inter))).but(SEVERAL),
     Spec::new("SUNION", -2, "readonly", ALL, |keys| Ok(combine(keys, union))).but(SEVERAL),

@@ -50,7 +50,8 @@ pub const TABLE: &[Spec] = &[
     Spec::new("PSETEX", 4, "write denyoom", ONE, |args| setex(args, MILLIS, "psetex")),
     Spec::new("MGET", -2, "readonly fast", ALL, mget),
     Spec::new("MSET", -3, "write denyoom", (1, -1, 2), mset)
-        .but("Other clients can see some of the new values before all have been written."),
+        .but("Other clients can see some of the new values before all have been written. Concurrent commands can \
+         each win some of the keys."),
     Spec::strong("GETSET", 3, "write denyoom fast", ONE, |args, strong| {
         Ok(exchange(args[0], args[1], Expiry::Never, strong))
     })
