@@ -7,6 +7,7 @@ use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
 use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::causal::register;
@@ -14,7 +15,7 @@ use crate::causal::siblings::Siblings;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::inspect::Inspect;
-use crate::sim::world::clock;
+use crate::sim::world::{World, clock};
 
 /// Checks that no member has any leftovers once the cluster has been idle for at most `within`.
 pub fn check(recovered: &mut Simulation, within: Duration) -> Check {
@@ -66,13 +67,25 @@ fn first_leftover(
                 () if sweeps && !held.is_deleted() && held.clock().is_long() => {
                     ("long-clock", "a long clock")
                 }
-                () if has_good_clocks && has_expired(&held) => ("expired", "expired data"),
+                () if has_good_clocks && has_expired(&held) && !are_far_ahead(node.replicas(key), world) => {
+                    ("expired", "expired data")
+                }
                 () => return None,
             };
             let text = format!("{} still has {what} for {}", node.id(), key.escape_ascii());
             Some(Finding::new(kind, text).key(key).on([node.id()]))
         })
     })
+}
+
+/// Returns whether the clocks of all `replicas` are more than a minute ahead of another node's. Such a replica may
+/// distrust its clock, and then deletes no expired keys.
+fn are_far_ahead(replicas: &[NodeId], world: &World) -> bool {
+    let hosts = world.hosts().iter();
+    let times =
+        hosts.filter_map(|host| Some((host.node.as_ref()?.id(), host.clock.read(world.now()).wall.0)));
+    let earliest = times.clone().map(|(_, time)| time).min().unwrap_or_default();
+    times.filter(|(id, _)| replicas.contains(id)).all(|(_, time)| time - earliest > Duration::from_secs(60).0)
 }
 
 fn is_sweepable(held: &Siblings) -> bool {

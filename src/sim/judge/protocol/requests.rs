@@ -101,14 +101,13 @@ impl Transcripts {
     /// Returns the index of the transcript to which `seen` belongs, and the new entry.
     fn record<'a>(&mut self, seen: &'a Observation, node: &Subject) -> Option<(usize, Entry<'a>)> {
         match *seen {
-            Observation::Requested { asker, ref request }
-                if self.next.is_some() && self.of(asker).is_none() =>
-            {
+            Observation::Requested { asker, ref request } if self.of(asker).is_none() => {
                 self.open.push(Transcript::new(
                     Some(asker),
                     request.key.clone(),
                     Some(request.clone()),
                     node.now().mono,
+                    self.next?,
                 ));
                 Some((self.open.len() - 1, Entry::Request))
             }
@@ -170,10 +169,11 @@ impl Transcripts {
             .asker()
             .is_none_or(|it| matches!(it, Asker::Peer { node: peer, .. } if peer == node.node.id()));
         let at = match errand.asker().and_then(|asker| self.of(asker)) {
-            // Only a write waits before it sends its first frame. Any other round would be incomplete.
-            Some(at) if is_new || matches!(errand, Errand::Write(_)) => at,
+            // Only a write waits before it sends its first frame. Any other round would be incomplete, and so would a
+            // write that is older than its transcript: a repeated forward reopens a transcript that has been dropped.
+            Some(at) if is_new || matches!(errand, Errand::Write(_)) && op >= self.open[at].first_op => at,
             None if is_own && is_new => {
-                self.open.push(Transcript::new(errand.asker(), key.clone(), None, node.now().mono));
+                self.open.push(Transcript::new(errand.asker(), key.clone(), None, node.now().mono, op));
                 self.open.len() - 1
             }
             _ => return None,

@@ -24,6 +24,8 @@ pub struct Transcript {
     /// The request; `None` if the node is acting on its own behalf.
     pub request: Option<Arc<Request>>,
     pub began: Instant,
+    /// The node's next operation when the transcript began.
+    pub first_op: OpId,
     pub rounds: Vec<RoundTrip>,
     /// Whether the node may have recognised the request as a retry.
     pub is_retry: bool,
@@ -51,9 +53,10 @@ impl Transcript {
         key: Bytes,
         request: Option<Arc<Request>>,
         began: Instant,
+        first_op: OpId,
     ) -> Transcript {
         let (rounds, is_retry, is_answered, has_moved) = Default::default();
-        Transcript { asker, key, request, began, rounds, is_retry, is_answered, has_moved }
+        Transcript { asker, key, request, began, first_op, rounds, is_retry, is_answered, has_moved }
     }
 
     pub fn command(&self) -> Option<&Command> {
