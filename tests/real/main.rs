@@ -15,6 +15,7 @@
 //!   processes.
 //! - `types`: counters, sets, registers and maps.
 //! - `redis`: Redis commands and their replies, key listings, and cluster clients.
+//! - `races`: concurrent writes to one key through one node.
 //! - `large`: values of the largest configurable size.
 //! - `settings`: settings that change across a restart, and keys at their size limit.
 //! - `garbage`: invalid input on both ports.
@@ -53,6 +54,7 @@ mod members;
 mod memory;
 mod operator;
 mod peer_tls;
+mod races;
 mod redis;
 mod refusals;
 mod settings;

@@ -1,5 +1,6 @@
 //! [`Handle`]: gives multi-step commands access to the node.
 
+use std::collections::BTreeSet;
 use std::format;
 use std::string::String;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Tic
 use crate::real::redis::budget::{Charge, EVICTED, SMALL};
 use crate::real::redis::held::Held;
 use crate::real::redis::server::Server;
+use crate::real::redis::turns::{Lane, Mode, Turn, Turns};
 use crate::real::redis::users::User;
 use crate::real::redis::{options, reply};
 use crate::repair::refetch::Place;
@@ -64,6 +66,8 @@ pub struct Handle {
     written: Arc<AtomicBool>,
     /// The total running time of the command's scripts, in microseconds.
     scripted: Arc<AtomicU64>,
+    /// Whether the command has exclusive turns for the keys that it writes. If not, each write takes a shared turn.
+    has_turns: bool,
     /// The memory that the command holds.
     pub charge: Arc<Charge>,
 }
@@ -71,7 +75,28 @@ pub struct Handle {
 impl Handle {
     pub fn new(server: Server, user: Arc<User>, defaults: Options, charge: Charge) -> Handle {
         let (options, read, written, scripted) = Default::default();
-        Handle { server, user, defaults, options, read, written, scripted, charge: charge.into() }
+        Handle {
+            server,
+            user,
+            defaults,
+            options,
+            read,
+            written,
+            scripted,
+            has_turns: false,
+            charge: charge.into(),
+        }
+    }
+
+    /// Returns a handle for a command that has `lanes` to itself, and the future that takes these turns. The command
+    /// must hold them while it runs. A step of a command that already has its turns takes no further ones.
+    pub fn in_lanes(mut self, mut lanes: BTreeSet<Lane>) -> (Handle, impl Future<Output = Vec<Turn>>) {
+        if self.has_turns {
+            lanes.clear();
+        }
+        self.has_turns |= !lanes.is_empty();
+        let turns = self.server.turns.clone();
+        (self, async move { turns.take(lanes, Mode::Exclusive).await })
     }
 
     /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists.
@@ -172,6 +197,11 @@ impl Handle {
     }
 
     async fn ask_together(&self, requests: Vec<Request>) -> Vec<Outcome> {
+        let lanes = match self.has_turns {
+            true => BTreeSet::new(),
+            false => Turns::shared_lanes(&requests, &self.server.inbox.strong()).collect(),
+        };
+        let _turns = self.server.turns.take(lanes, Mode::Shared).await;
         let writes: Vec<bool> = requests.iter().map(|request| request.command.is_write()).collect();
         let asked = (0..).zip(requests).map(|(seq, request)| Asked {
             origin: Origin { seq, part: 0 },

@@ -5,11 +5,13 @@ use std::collections::VecDeque;
 use std::vec;
 use std::vec::Vec;
 
+use crate::base::few::Few;
 use crate::real::host::inbox::{Answer, Origin};
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::read_bytes;
 use crate::real::redis::keys::Claims;
 use crate::real::redis::resp::{self, Dialect, Value};
+use crate::real::redis::turns::Turn;
 
 /// The maximum length of a reply, in bytes.
 pub const REPLY_MAX: usize = 128 << 20;
@@ -45,6 +47,8 @@ enum State {
 #[derive(Debug)]
 pub struct Waiting {
     claims: Claims,
+    /// The shared turns of a single-step write, which end with its last response.
+    _turns: Few<Turn, 1>,
     /// The reply format, or `None` for a [`Task`](crate::real::redis::task::Task), which builds its own reply.
     form: Option<Form>,
     /// One entry per request: the response, or `None` if it has not arrived yet. Empty if the command has only one
@@ -55,10 +59,10 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub fn new(claims: Claims, form: Option<Form>, requests: usize) -> Waiting {
+    pub fn new(claims: Claims, turns: Few<Turn, 1>, form: Option<Form>, requests: usize) -> Waiting {
         assert!(requests > 0, "a waiting command must have at least one request");
         let answers = if requests == 1 { Vec::new() } else { vec![None; requests] };
-        Waiting { claims, form, answers, bytes: 0 }
+        Waiting { claims, _turns: turns, form, answers, bytes: 0 }
     }
 
     /// Records the response to request `part`. Returns the reply if no other response is outstanding.

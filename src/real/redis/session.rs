@@ -20,6 +20,7 @@ use std::time::Duration;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::node::request::Options;
 use crate::real::host::inbox::{Answer, Answers, Asked, Origin, Replies, Ticket};
 use crate::real::redis::action::{Acl, Action, Requests, Step};
@@ -38,9 +39,10 @@ use crate::real::redis::server::{Server, Transactions};
 use crate::real::redis::shape::Shape;
 use crate::real::redis::task::Task;
 use crate::real::redis::transaction::{Transaction, Watches};
-use crate::real::redis::turns::Turns;
+use crate::real::redis::turns::{Lane, Turns};
 use crate::real::redis::users::{Login, Right, User};
 use crate::real::redis::{info, options};
+use crate::ring::strong::StrongPrefixes;
 
 /// The per-connection limit on both in-flight commands and in-flight requests. At this limit, the session stops reading
 /// commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
@@ -59,7 +61,7 @@ pub const STRANGER_MAX: usize = 16 << 10;
 /// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of [`Turns`] lanes that a transaction holds from start to end. A transaction with more would keep
-/// many unrelated commands waiting.
+/// many other commands waiting.
 const LANES_HELD_MAX: usize = 16;
 /// How long a command continues to wait for its turn after its client has gone.
 const ORPHAN_WAIT: Duration = Duration::from_secs(1);
@@ -180,7 +182,7 @@ impl Session {
                         self.call(&args);
                         self.starting = bytes + args.len() * size_of::<Bytes>();
                         let strong = strong.get_or_insert_with(|| self.server.inbox.strong());
-                        if !self.begin(interpret(&args, &self.user, strong), &args, bytes) {
+                        if !self.begin(interpret(&args, &self.user, strong), &args, bytes, strong) {
                             break;
                         }
                         commands += 1;
@@ -296,7 +298,7 @@ impl Session {
 
     /// Starts the command in `words`. `bytes` is the size of its request. Returns false if the command must wait for an
     /// earlier one.
-    fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> bool {
+    fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize, strong: &StrongPrefixes) -> bool {
         match (self.in_database(action), &mut self.transaction) {
             (Action::Quit(value), _) => {
                 self.done(value);
@@ -344,7 +346,7 @@ impl Session {
             (Action::Ask { requests, shape, full }, _)
                 if requests.len() == 1 || requests.len() <= self.server.depth(OPEN_MAX) =>
             {
-                return self.ask(requests, shape, full);
+                return self.ask(requests, shape, full, strong);
             }
             // A command with more keys than the node has room for sends its requests in batches. Such commands can use
             // a lot of memory, so only one runs at a time. A waiting command is not reparsed.
@@ -352,11 +354,7 @@ impl Session {
                 self.waits_for_all = true;
                 return false;
             }
-            (action @ Action::Ask { .. }, _) => {
-                let touches = touches(&action);
-                let steps = async move |handle: Handle| Ok(perform(action, &handle).await);
-                return self.run_in(BTreeSet::new(), Task::new(None, touches, steps));
-            }
+            (action @ Action::Ask { .. }, _) => return self.ask_in_background(action),
             (Action::Task(task), _) => return self.run(task),
             (Action::Select(_), _) => unreachable!("`SELECT` has been replaced by its reply"),
         }
@@ -471,8 +469,8 @@ impl Session {
                 let watches = core::mem::take(&mut self.watches);
                 self.starting = transaction.held() + watches.held();
                 let lanes = Some(Turns::lanes(&touches)).filter(|lanes| lanes.len() <= LANES_HELD_MAX);
-                let (has_turns, has_scripts) = (lanes.is_some(), transaction.has_scripts());
-                let steps = move |handle| transaction.run(watches, has_turns, handle);
+                let has_scripts = transaction.has_scripts();
+                let steps = move |handle| transaction.run(watches, handle);
                 let has_begun = self.run_in(lanes.unwrap_or_default(), Task::new(None, touches, steps));
                 // A pipelined `EVALSHA` must find the scripts that the transaction caches.
                 self.waits_for_all |= has_scripts;
@@ -508,7 +506,10 @@ impl Session {
         Ok(options::shown(&self.defaults))
     }
 
-    fn ask(&mut self, mut requests: Requests, shape: Shape, full: bool) -> bool {
+    fn ask(&mut self, mut requests: Requests, shape: Shape, full: bool, strong: &StrongPrefixes) -> bool {
+        let Some(turns) = self.server.turns.try_share(Turns::shared_lanes(&requests, strong)) else {
+            return self.ask_in_background(Action::Ask { requests, shape, full });
+        };
         let mut claims = Claims::new();
         for request in requests.iter() {
             claims.push(self.keys.claim(Some(&request.key), request.command.is_write()));
@@ -520,12 +521,11 @@ impl Session {
         if self.defaults != Options::default() {
             // All of a command's requests have the same options.
             form.inherited = self.defaults.except(&requests[0].options);
-            let strong = self.server.inbox.strong();
-            requests.iter_mut().for_each(|request| options::inherit(request, &self.defaults, &strong));
+            requests.iter_mut().for_each(|request| options::inherit(request, &self.defaults, strong));
         }
         let wants_context = form.shows_context();
         self.open += requests.len();
-        let seq = self.pending.wait(self.dialect, Waiting::new(claims, Some(form), requests.len()));
+        let seq = self.pending.wait(self.dialect, Waiting::new(claims, turns, Some(form), requests.len()));
         if self.batch.is_empty() {
             self.batch.reserve_exact(self.batched);
         }
@@ -535,6 +535,13 @@ impl Session {
         true
     }
 
+    /// Starts a single-step command whose requests cannot all be sent now.
+    fn ask_in_background(&mut self, action: Action) -> bool {
+        let touches = touches(&action);
+        let steps = async move |handle: Handle| Ok(perform(action, &handle).await);
+        self.run_in(BTreeSet::new(), Task::new(None, touches, steps))
+    }
+
     /// Starts a multi-step command, which runs in the background. Returns false if the command must wait for an earlier
     /// command.
     fn run(&mut self, task: Task) -> bool {
@@ -542,7 +549,7 @@ impl Session {
     }
 
     /// Starts a task that must first lock `lanes`. The lanes are shared with tasks on other connections.
-    fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
+    fn run_in(&mut self, lanes: BTreeSet<Lane>, mut task: Task) -> bool {
         let touches = core::mem::take(&mut task.touches);
         let claims = self.keys.claims(&touches);
         if !self.has_room(weight(&touches)) || !self.reserve(&claims) {
@@ -551,21 +558,22 @@ impl Session {
         self.touched += weight(&touches);
         self.open += 1;
         self.server.inbox.begun(1);
-        let seq = self.pending.wait(self.dialect, Waiting::new(claims, None, 1));
+        let seq = self.pending.wait(self.dialect, Waiting::new(claims, Few::new(), None, 1));
         let (charge, bytes) = (self.account().charge(), self.starting + touches.len() * KEY_OVERHEAD);
         let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone(), charge);
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         tokio::spawn(async move {
             // By now, the session no longer charges for the same bytes.
             handle.charge.add(bytes);
+            let (handle, turns) = handle.in_lanes(lanes);
             let running = task.run(&handle);
             let is_orphaned = async {
                 ticket.replies.closed().await;
                 tokio::time::sleep(ORPHAN_WAIT).await;
             };
-            let _turn = tokio::select! {
+            let _turns = tokio::select! {
                 biased;
-                turn = handle.server.turns.take(lanes) => turn,
+                turns = turns => turns,
                 () = is_orphaned => return,
             };
             ticket.answer(Answer::Reply(running.await));

@@ -154,8 +154,8 @@ impl Transaction {
     /// they are applied as a single atomic update. Otherwise, they run one at a time and may be interleaved with other
     /// clients' reads and writes.
     ///
-    /// `has_turns` tells whether the caller holds the lanes of all keys. If not, each command takes its own.
-    pub async fn run(self, watches: Watches, has_turns: bool, handle: Handle) -> Result<Value, String> {
+    /// Unless the caller holds the turns for all keys, each command takes its own.
+    pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
         let watched = watches.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if watches.keys.iter().any(|key| !watched.contains_key(key)) {
             return Err("EXECABORT nothing was run, because a watched key could not be read".to_owned());
@@ -198,11 +198,13 @@ impl Transaction {
                 );
             }
             let lanes = match &action {
-                Action::Task(task) if !has_turns => Turns::lanes(&task.touches),
+                Action::Task(task) => Turns::lanes(&task.touches),
                 _ => BTreeSet::new(),
             };
-            let _turn = handle.server.turns.take(lanes).await;
-            let reply = perform(action, &handle.for_step()).await;
+            let (step, turns) = handle.for_step().in_lanes(lanes);
+            let _turns = turns.await;
+            let reply = perform(action, &step).await;
+            drop(step);
             replies.push(kept(reply, &mut room, &charge));
             handle.server.traffic.transacted.add(1);
         }

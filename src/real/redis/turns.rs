@@ -1,68 +1,189 @@
-//! [`Turns`]: the locks that serialise a node's multi-step writes to the same key. If two clients on the same node send
-//! `GETDEL` for the same key, only one gets the value. If the clients use different nodes, both might get it.
+//! [`Turns`]: the locks that keep a node's other writes from coming between the steps of a command.
+//!
+//! A multi-step write such as `APPEND` has its keys to itself. Single-step writes such as `SET` share a key, and reads
+//! never wait. Commands sent to other nodes are not affected.
+//!
+//! Each key has its own lock, so that a key whose replicas do not respond delays no other key. Turns are granted in
+//! order of arrival. There are no deadlocks, because a command takes all its turns together, in ascending order.
 
 use std::boxed::Box;
-use std::collections::BTreeSet;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
 
-use tokio::sync::{Mutex, MutexGuard};
+use foldhash::fast::RandomState;
+use tokio::sync::oneshot::{Receiver, Sender, channel};
 
 use crate::base::checksum::checksum;
+use crate::base::few::Few;
+use crate::node::request::Request;
 use crate::real::redis::keys::Touch;
+use crate::ring::strong::StrongPrefixes;
 
-/// The number of locks. Keys whose hashes are equal modulo this number share a lock, so a command may occasionally wait
-/// unnecessarily.
-const LANES: u64 = 1024;
+/// The number of tables over which the locks are spread, so that threads rarely contend.
+const SHARDS: u64 = 64;
+
+/// Identifies the lock of a key. It is the key's hash; a collision merely makes a command wait unnecessarily.
+pub type Lane = u64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Shared,
+    Exclusive,
+}
+
+/// A lock exists only while it has holders.
+#[derive(Debug)]
+struct Lock {
+    holders: usize,
+    mode: Mode,
+    waiting: VecDeque<(Mode, Sender<()>)>,
+}
+
+impl Lock {
+    fn admits(&self, mode: Mode) -> bool {
+        self.holders == 0 || (self.mode, mode) == (Mode::Shared, Mode::Shared)
+    }
+
+    fn release(&mut self) {
+        self.holders -= 1;
+        while self.waiting.front().is_some_and(|&(mode, _)| self.admits(mode))
+            && let Some((mode, grant)) = self.waiting.pop_front()
+        {
+            if grant.send(()).is_ok() {
+                (self.holders, self.mode) = (self.holders + 1, mode);
+            }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Shard(Mutex<HashMap<Lane, Lock, RandomState>>);
+
+impl Shard {
+    fn locks(&self) -> MutexGuard<'_, HashMap<Lane, Lock, RandomState>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Holds a lock, or a place in its queue, until it is dropped.
+#[derive(Debug)]
+pub struct Turn {
+    shard: Arc<Shard>,
+    lane: Lane,
+    /// The signal that ends the wait, or `None` if the lock is known to be held.
+    grant: Option<Receiver<()>>,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        // The receiver is dropped while the shard is locked, so that no grant can be missed.
+        let mut locks = self.shard.locks();
+        let is_held = self.grant.take().is_none_or(|mut grant| grant.try_recv().is_ok());
+        if is_held && let Entry::Occupied(mut lock) = locks.entry(self.lane) {
+            lock.get_mut().release();
+            if lock.get().holders == 0 {
+                lock.remove();
+            }
+        }
+    }
+}
 
 #[derive(Debug)]
-pub struct Turns(Box<[Mutex<()>]>);
+pub struct Turns(Box<[Arc<Shard>]>);
 
 impl Default for Turns {
     fn default() -> Turns {
-        Turns((0..LANES).map(|_| Mutex::new(())).collect())
+        Turns((0..SHARDS).map(|_| Arc::default()).collect())
     }
 }
 
 impl Turns {
-    /// Returns the lanes of the keys that a command writes. A lane is the index of a lock. Lanes are always locked in
-    /// ascending order to prevent deadlocks.
-    pub fn lanes(touches: &[Touch]) -> BTreeSet<usize> {
+    /// Returns the lanes of the keys that a multi-step command writes.
+    pub fn lanes(touches: &[Touch]) -> BTreeSet<Lane> {
         let written = touches.iter().filter(|touch| touch.writes).filter_map(Touch::key);
-        written.map(|key| (checksum(0, key) % LANES) as usize).collect()
+        written.map(|key| checksum(0, key)).collect()
     }
 
-    /// Waits until the given lanes are free and locks them.
-    pub async fn take(&self, lanes: BTreeSet<usize>) -> Vec<MutexGuard<'_, ()>> {
+    /// Returns the lanes that single-step requests must share. A strong key needs none, because a multi-step command
+    /// notices any write to it and starts again.
+    pub fn shared_lanes(requests: &[Request], strong: &StrongPrefixes) -> impl Iterator<Item = Lane> {
+        let written =
+            requests.iter().filter(|request| request.command.is_write() && !strong.cover(&request.key));
+        written.map(|request| checksum(0, &request.key))
+    }
+
+    /// Waits for a turn in each of the lanes. The caller must hold no other turns.
+    pub async fn take(&self, lanes: BTreeSet<Lane>, mode: Mode) -> Vec<Turn> {
         let mut taken = Vec::with_capacity(lanes.len());
         for lane in lanes {
-            taken.push(self.0[lane].lock().await);
+            let mut turn = self.enter(lane, mode, true).expect("a queue always has room");
+            if let Some(grant) = &mut turn.grant {
+                grant.await.expect("a lock outlives its queue");
+            }
+            turn.grant = None;
+            taken.push(turn);
         }
         taken
+    }
+
+    /// Takes a shared turn in each of the lanes, unless it would have to wait for one.
+    pub fn try_share(&self, lanes: impl Iterator<Item = Lane>) -> Option<Few<Turn, 1>> {
+        let mut taken = Few::new();
+        for lane in lanes {
+            taken.push(self.enter(lane, Mode::Shared, false)?);
+        }
+        Some(taken)
+    }
+
+    /// Takes a lock if it is available. Otherwise, joins its queue if `may_wait`.
+    fn enter(&self, lane: Lane, mode: Mode, may_wait: bool) -> Option<Turn> {
+        let shard = &self.0[(lane % SHARDS) as usize];
+        let mut locks = shard.locks();
+        let lock = locks.entry(lane).or_insert_with(|| Lock { holders: 0, mode, waiting: VecDeque::new() });
+        let grant = if lock.waiting.is_empty() && lock.admits(mode) {
+            lock.holders += 1;
+            None
+        } else {
+            let (sender, receiver) = may_wait.then(channel)?;
+            lock.waiting.push_back((mode, sender));
+            Some(receiver)
+        };
+        Some(Turn { shard: shard.clone(), lane, grant })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Mode::{Exclusive, Shared};
     use super::*;
-    use crate::base::bytes::Bytes;
 
-    #[tokio::test]
-    async fn only_commands_that_write_the_same_key_take_turns() {
+    fn is_granted(turn: &Turn) -> bool {
+        turn.grant.as_ref().is_none_or(|grant| !grant.is_empty())
+    }
+
+    #[test]
+    fn turns_are_granted_per_key_in_order_of_arrival() {
         let turns = Turns::default();
-        let lanes = |key: &str, writes: bool| {
-            let key = Bytes::from(key);
-            Turns::lanes(&[if writes { Touch::write(&key) } else { Touch::read(&key) }])
-        };
-        let taken = turns.take(lanes("a", true)).await;
-        turns.take(lanes("a", false)).await;
-        turns.take(lanes("b", true)).await;
-        let second = turns.take(lanes("a", true));
-        tokio::pin!(second);
-        assert!(
-            core::future::poll_fn(|ctx| core::task::Poll::Ready(second.as_mut().poll(ctx).is_pending()))
-                .await
-        );
-        drop(taken);
-        assert_eq!(second.await.len(), 1);
+        let modes = [Shared, Shared, Exclusive, Exclusive, Shared, Shared];
+        let mut all: Vec<Turn> = modes.into_iter().filter_map(|mode| turns.enter(1, mode, true)).collect();
+        assert!(turns.try_share([2, 1].into_iter()).is_none());
+        assert!(turns.try_share([1 + SHARDS].into_iter()).is_some());
+        for granted in [2, 1, 1, 1, 2, 1] {
+            assert_eq!(all.iter().rposition(is_granted), Some(granted - 1));
+            all.remove(0);
+        }
+        assert!(turns.0.iter().all(|shard| shard.locks().is_empty()));
+    }
+
+    #[test]
+    fn a_command_that_stops_waiting_is_skipped() {
+        let turns = Turns::default();
+        let [first, second, third] = [Exclusive; 3].map(|mode| turns.enter(1, mode, true).expect("a place"));
+        drop(second);
+        assert!(!is_granted(&third));
+        drop(first);
+        assert!(is_granted(&third));
     }
 }

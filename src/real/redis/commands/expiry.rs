@@ -40,8 +40,9 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("PEXPIRETIME", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], millis))),
     Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some()))),
-    Spec::new("GETEX", -2, "write fast", ONE, getex)
-        .but("Unless the key is strong, the new expiry time can apply to the value of a concurrent `SET`."),
+    Spec::new("GETEX", -2, "write fast", ONE, getex).but(
+        "Unless the key is strong, the new expiry time can apply to a concurrent `SET` on another node.",
+    ),
 ];
 
 /// Rounds milliseconds to the nearest second.

@@ -52,7 +52,7 @@ pub const TABLE: &[Spec] = &[
     })
     .but(numbers::ANSWER),
     Spec::new("HINCRBYFLOAT", 4, "write denyoom fast", ONE, hincrbyfloat).but(
-        "If two clients run it concurrently, one of the changes can be lost. For numeric limits, see \
+        "A concurrent change to the field through another node can be lost. For numeric limits, see \
               `INCRBYFLOAT`.",
     ),
     Spec::new("HRANDFIELD", -2, "readonly", ONE, hrandfield),

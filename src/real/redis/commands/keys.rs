@@ -35,7 +35,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("COPY", -3, "write denyoom", TWO, copy)
         .differs("Requires `REPLACE`; otherwise, the result would depend on whether the target exists."),
     Spec::new("RENAME", 3, "write", TWO, rename).but(
-        "The value briefly exists under both keys, and a concurrent `EXPIRE` can be lost. Concurrent \
+        "The value briefly exists under both keys, and an `EXPIRE` on another node can be lost. Concurrent \
          renames of one key can each leave a copy; if the key is strong, only one gets `OK`.",
     ),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)

@@ -688,6 +688,25 @@ async fn a_large_transaction_does_not_keep_other_commands_waiting() {
 }
 
 #[tokio::test]
+async fn single_step_and_multi_step_writes_to_a_key_wait_for_each_other() {
+    for (first, second, steps) in [("APPEND k v", "DEL k", 2), ("SET k v", "APPEND k v", 1)] {
+        let mut bench = Bench::new();
+        let (replies, _answers) = unbounded_channel();
+        let mut other = Session::new(bench.session.server.clone(), Default::default(), replies);
+        for (session, line) in [(&mut bench.session, first), (&mut other, second)] {
+            session.feed(format!("{line}\r\n").as_bytes(), 0);
+            tokio::task::yield_now().await;
+        }
+        for _ in 0..steps {
+            bench.next().await;
+            assert!(bench.asked().is_empty(), "{second} should wait for {first}");
+        }
+        bench.hear().await;
+        assert_eq!(bench.next().await, Bytes::from("k"));
+    }
+}
+
+#[tokio::test]
 async fn a_lifetime_in_a_transaction_counts_from_exec() {
     let mut bench = Bench::new();
     bench.session.feed(b"MULTI\r\nSET k v PX 1\r\n", 0);
