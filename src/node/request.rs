@@ -230,7 +230,8 @@ pub enum Rejection {
     /// The context covers writes that the coordinator does not have yet. It needs them if the key holds a convergent
     /// type, if the context is very long, or if the context's floor is ahead of the coordinator's series.
     Unseen,
-    /// The key is a register, and its current value does not match the context.
+    /// The key is a register, and its current value does not match the context. For other keys, a delete has missed an
+    /// increment, or a write with [`Expiry::Keep`] has missed a delete.
     Changed,
     /// The key is a register, which can hold only a single string.
     Register,

@@ -5,7 +5,7 @@ use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::node::fact::Fact;
-use kvsim::node::request::{Command, Expiry, Options, Outcome, Request};
+use kvsim::node::request::{Command, Expiry, Options, Outcome, Rejection, Request};
 
 use crate::table::{Table, edit, get, noise};
 
@@ -196,6 +196,22 @@ fn a_write_with_a_context_keeps_the_expiry_time_that_its_read_has_seen() {
     let command = Command::Put { value: "ab".into(), context, expiry: Expiry::Keep };
     table.request(3, Request { command, ..get("k") }).expect("written");
     assert_eq!(values(&mut table, 1, "k"), [("ab".into(), None)]);
+}
+
+#[test]
+fn a_write_cannot_keep_the_expiry_time_of_a_value_deleted_since_its_read() {
+    let mut table = Table::new(3);
+    let append = |context| {
+        let command = Command::Put { value: "b".into(), context: Some(context), expiry: Expiry::Keep };
+        Request { command, ..get("k") }
+    };
+    table.request(1, put("k", "a", Expiry::At(after(&table, 60)))).expect("written");
+    let stale = table.get(1, "k").1;
+    table.request(2, Request { command: Command::Delete { context: None }, ..get("k") }).expect("written");
+    assert_eq!(table.request(1, append(stale)), Some(Outcome::Rejected(Rejection::Changed)));
+    let fresh = table.get(1, "k").1;
+    table.request(1, append(fresh)).expect("written");
+    assert_eq!(values(&mut table, 1, "k"), [("b".into(), None)]);
 }
 
 /// Returns a cluster in which two replicas of `k` have missed a `PERSIST` and are still cut off, and one of the two.

@@ -320,8 +320,8 @@ impl Handle {
         self.write_if(key, command).await?.ok_or_else(changed)
     }
 
-    /// Executes `command`, a write to `key`, and returns the result. Returns `None` if the key is a register that has
-    /// changed since the write's context was issued.
+    /// Executes `command`, a write to `key`, and returns the result. Returns `None` if the write was refused because
+    /// the key has changed since the write's context was issued.
     pub async fn write_if(&self, key: &Bytes, command: Command) -> Result<Option<i64>, String> {
         let request = self.request(key, command);
         let mut attempts = 1;

@@ -515,8 +515,20 @@ fn seen_by_client<V: Value>(
     if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) && !is_retry() {
         return Err(Rejection::Changed);
     }
+    if would_revive(&request.command, &seen, before, ctx.now.wall) && !is_retry() {
+        return Err(Rejection::Changed);
+    }
     check_floor(&seen, before.clock(), numbering, ctx)?;
     Ok(Some(seen))
+}
+
+/// Returns whether a command wants to keep the expiry time of a value that a write unknown to the client has removed.
+/// The expiry time is gone too, so the value would return and never expire.
+fn would_revive<V: Value>(command: &Command, seen: &Clock, held: &SiblingsOf<V>, now: WallTime) -> bool {
+    matches!(command, Command::Put { expiry: Expiry::Keep, .. })
+        && !held.exists(now)
+        && (held.versions().iter().any(|version| !seen.covers(version.dot))
+            || held.parts().iter().any(|part| !seen.covers(part.dot)))
 }
 
 /// Rejects a context whose floor would cover writes that this node has yet to make. `held` is the key's clock.

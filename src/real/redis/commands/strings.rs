@@ -31,6 +31,9 @@ const ONLY_STRONG: &str = "The key must begin with `strong:`.";
 /// The maximum number of attempts to update a register or a counter. An attempt fails if another client modifies the
 /// register concurrently.
 pub const ATTEMPTS: usize = 100;
+/// The number of attempts after which a command writes the expiry time that it has read instead of using
+/// [`Expiry::Keep`]. Otherwise, it would fail if its reads kept missing a delete that the coordinator has.
+const KEEPING_ATTEMPTS: usize = 3;
 /// A value that expires within this time may expire between the read and the write of a command.
 const SOON_MILLIS: i64 = 2_000;
 
@@ -183,7 +186,8 @@ pub fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
 
 /// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the new
 /// string (if any) and the reply. The write carries the context from the read. If the key is a register or a counter
-/// and another client modifies it concurrently, the action is retried.
+/// and another client modifies it concurrently, the action is retried. With [`Expiry::Keep`], it is also retried after
+/// a concurrent delete.
 fn modify(
     key: &[u8],
     expiry: Expiry,
@@ -192,12 +196,16 @@ fn modify(
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];
     Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
             let held = node.read(&key).await?;
             let context = Some(held.context.clone());
             // If the value expires before the write arrives, `Keep` would leave the new value without an expiry time.
-            let soon = held.until.filter(|&until| expiry == Expiry::Keep && is_soon(until));
-            let expiry = soon.map_or(expiry, Expiry::At);
+            let expiry = match expiry {
+                Expiry::Keep if held.until.is_some_and(is_soon) || attempt >= KEEPING_ATTEMPTS => {
+                    held.until.map_or(Expiry::Never, Expiry::At)
+                }
+                _ => expiry,
+            };
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
             if node.write_if(&key, Command::Put { value, context, expiry }).await?.is_some() {
