@@ -91,6 +91,20 @@ impl Held {
         }
     }
 
+    /// Like [`Held::map`], but lists each name once. A field that holds both a set and a string shows the string, which
+    /// every Redis client can parse.
+    pub fn distinct_fields(self) -> Result<Vec<(Bytes, Leaf)>, String> {
+        let mut fields = self.map()?;
+        fields.dedup_by(|next, kept| {
+            let is_same = next.0 == kept.0;
+            if is_same && matches!(kept.1, Leaf::Set(_)) {
+                core::mem::swap(next, kept);
+            }
+            is_same
+        });
+        Ok(fields)
+    }
+
     /// Returns the value of the field called `name`, or `None` if the hash has no such field.
     pub fn field(self, name: &[u8]) -> Result<Option<Leaf>, String> {
         field(&self.map()?, name).map(Option::<&Leaf>::cloned)
@@ -98,7 +112,7 @@ impl Held {
 }
 
 /// Returns the value of the field called `name`. Fails if two clients concurrently created the field with different
-/// types. Such a field is unreadable until it is deleted and recreated.
+/// types. Such a field cannot be read by name until it is deleted and recreated.
 pub fn field<'a>(fields: &'a [(Bytes, Leaf)], name: &[u8]) -> Result<Option<&'a Leaf>, String> {
     let first = fields.partition_point(|(field, _)| **field < *name);
     let mut found = fields[first..].iter().take_while(|(field, _)| **field == *name).map(|(_, leaf)| leaf);

@@ -59,6 +59,11 @@ pub const TABLE: &[Spec] = &[
 ];
 
 fn show_map(key: &[u8], show: impl Fn(Fields) -> Result<Value, String> + Send + Sync + 'static) -> Action {
+    Action::look(key, Show::new(move |held| show(held.distinct_fields()?)))
+}
+
+/// Like [`show_map`], but keeps both values of a field with two types, so that [`field`] reports the conflict.
+fn show_named(key: &[u8], show: impl Fn(Fields) -> Result<Value, String> + Send + Sync + 'static) -> Action {
     Action::look(key, Show::new(move |held| show(held.map()?)))
 }
 
@@ -78,12 +83,12 @@ fn hset(name: &str, shape: Shape, args: &[&[u8]]) -> Result<Action, String> {
 fn hget(args: &[&[u8]]) -> Result<Action, String> {
     let name = Bytes::new(args[1]);
     let show = move |fields: Fields| Ok(field(&fields, &name)?.cloned().map_or(Value::Null, shown));
-    Ok(show_map(args[0], show))
+    Ok(show_named(args[0], show))
 }
 
 fn hmget(args: &[&[u8]]) -> Result<Action, String> {
     let names = owned(&args[1..]);
-    Ok(show_map(args[0], move |fields| {
+    Ok(show_named(args[0], move |fields| {
         let leaves = names.iter().map(|name| field(&fields, name)).collect::<Result<Vec<_>, _>>()?;
         // A client can name a large set thousands of times.
         let held: usize = fields.iter().map(|(_, leaf)| leaf.members()).sum();
@@ -111,7 +116,7 @@ fn hexists(args: &[&[u8]]) -> Result<Action, String> {
 
 fn hstrlen(args: &[&[u8]]) -> Result<Action, String> {
     let name = Bytes::new(args[1]);
-    Ok(show_map(args[0], move |fields| {
+    Ok(show_named(args[0], move |fields| {
         let text = field(&fields, &name)?.map_or_else(|| Some(Bytes::default()), text_of);
         text.map(|text| Value::Integer(text.len() as i64)).ok_or_else(|| WRONG_TYPE.to_owned())
     }))
@@ -194,4 +199,23 @@ fn members(args: &[&[u8]], update: fn(Bytes) -> Update) -> Action {
 
 fn assign(args: &[&[u8]]) -> Result<Action, String> {
     Ok(change(Shape::Set, args[0], vec![edit(None, Update::Assign(Bytes::new(args[1])))]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::real::redis::held::{Content, Held};
+
+    #[test]
+    fn a_field_with_two_types_is_listed_once() {
+        let reply = |action| {
+            let Ok(Action::Ask { shape: Shape::Look(show), .. }) = action else { panic!("expected a read") };
+            let leaves = [Leaf::Set(vec!["m".into()]), Leaf::Register("v".into())];
+            let content = Content::Map(leaves.map(|leaf| (Bytes::from("f"), leaf)).into());
+            show.reply(Held { content, context: Bytes::default(), stamp: None, until: None })
+        };
+        let listed = reply(hrandfield(&[b"k", b"5", b"WITHVALUES"]));
+        assert_eq!(listed, Value::Pairs(vec![(Value::bulk("f"), Value::bulk("v"))]));
+        assert!(matches!(reply(hget(&[b"k", b"f"])), Value::Error(_)));
+    }
 }

@@ -125,7 +125,7 @@ fn scan_members(args: &[&[u8]], is_hash: bool) -> Result<Action, String> {
     let filter = Filter::parse(&args[2..])?;
     let show = Show::new(move |held| {
         let found = if is_hash {
-            let fields = held.map()?.into_iter().filter(|(name, _)| filter.matches(name));
+            let fields = held.distinct_fields()?.into_iter().filter(|(name, _)| filter.matches(name));
             let value = |leaf| filter.has_values.then(|| shown(leaf));
             fields.flat_map(|(name, leaf)| [Some(Value::Bulk(name)), value(leaf)]).flatten().collect()
         } else {
