@@ -43,8 +43,8 @@ pub const TABLE: &[Spec] = &[
     ),
     Spec::new("CLIENT", -2, "noscript loading stale", NONE, client)
         .differs(
-            "`KILL`, `PAUSE`, `TRACKING` and `REPLY OFF` are refused. `LIST` and `INFO` do not show how much memory a \
-             connection uses.",
+            "`KILL`, `PAUSE`, `TRACKING`, `REPLY OFF` and `REPLY SKIP` are refused. `LIST` and `INFO` do not show \
+             how much memory a connection uses.",
         ),
     Spec::new("RESET", 1, "noscript loading stale fast no_auth", NONE, |_| Ok(Action::Reset)),
     Spec::new("QUIT", -1, "noscript loading stale fast no_auth", NONE, |_| Ok(Action::Quit(Value::Simple("OK")))),
