@@ -4,6 +4,9 @@
 //! only its peers can reveal the error. The node therefore asks its gossip partners for the time now and then. A reply
 //! is uncertain by its round trip, and only the difference beyond that counts, so a slow network never makes a correct
 //! clock look wrong. Replies are kept relative to the monotonic clock, so a local jump or correction shows at once.
+//!
+//! Any replica may coordinate a key, so clients cannot avoid a node with a wrong clock. A node that is outvoted by its
+//! peers therefore uses their time: see [`ClockCorrection`].
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -27,6 +30,8 @@ const REPLY_LASTS: u64 = 4 * ASK_EVERY;
 const CONFIRMED_AFTER: u64 = 8;
 /// A smaller lead does less harm than leaving expired keys on disk would.
 const HARMFUL_LEAD: Duration = Duration::from_secs(60);
+/// The wall clock has jumped if it has gained or lost more than this against the monotonic clock.
+const JUMP: Duration = Duration::from_millis(100);
 
 /// A request for the time. The reply repeats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -40,7 +45,7 @@ pub struct TimeQuestion {
 struct TimeReply {
     from: NodeId,
     asked: Instant,
-    arrived: Instant,
+    arrived: Now,
     wall: WallTime,
 }
 
@@ -48,7 +53,25 @@ impl TimeReply {
     /// Returns the time closest to this node's that the peer's clock may show now.
     fn closest(&self, now: Now) -> WallTime {
         let if_read_at = |at| WallTime(self.wall.0.saturating_add(now.mono.since(at).0));
-        now.wall.min(if_read_at(self.asked)).max(if_read_at(self.arrived))
+        now.wall.min(if_read_at(self.asked)).max(if_read_at(self.arrived.mono))
+    }
+}
+
+/// The difference between this machine's wall clock and the time on which most machines agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ClockCorrection {
+    measured: Now,
+    /// The agreed time at that moment.
+    agreed: WallTime,
+}
+
+impl ClockCorrection {
+    /// Returns the agreed time, or `None` if the clock has jumped since the measurement. The clock may then have been
+    /// set, or the machine may have been suspended while its monotonic clock stood still.
+    pub fn apply(&self, now: Now) -> Option<WallTime> {
+        let elapsed = now.wall.0.checked_sub(self.measured.wall.0)?;
+        let is_steady = elapsed.abs_diff(now.mono.since(self.measured.mono).0) <= JUMP.0;
+        is_steady.then_some(WallTime(self.agreed.0.saturating_add(elapsed)))
     }
 }
 
@@ -62,17 +85,19 @@ pub struct PeerClocks {
     compared_for: u64,
     /// The lead of this node's clock in the last round, in milliseconds.
     lead: i64,
+    correction: Option<ClockCorrection>,
 }
 
 impl PeerClocks {
     /// Starts a gossip round. Returns the question for this round's partners, if one is due.
     pub fn round(&mut self, view: &ClusterView, config: &Config, now: Now) -> Option<TimeQuestion> {
         let is_within = |rounds, reply: &TimeReply| {
-            now.mono.since(reply.arrived) < config.gossip_every.saturating_mul(rounds)
+            now.mono.since(reply.arrived.mono) < config.gossip_every.saturating_mul(rounds)
         };
         self.replies.retain(|reply| is_within(REPLY_LASTS, reply));
         self.compared_for = if self.replies.is_empty() { 0 } else { self.compared_for + 1 };
-        let median = self.median(now);
+        self.vote(view, config, now);
+        let median = self.median(self.corrected(now));
         self.lead = Duration(now.wall.0).as_millis() as i64 - Duration(median.0).as_millis() as i64;
         let is_wrong = median.0.abs_diff(now.wall.0) > config.clock_skew_max.0;
         self.wrong_for = if is_wrong { self.wrong_for + 1 } else { 0 };
@@ -92,11 +117,11 @@ impl PeerClocks {
         question: TimeQuestion,
         wall: WallTime,
         view: &ClusterView,
-        now: Instant,
+        now: Now,
     ) {
         let asked = Instant(question.asked.0);
         let is_old = self.replies.iter().any(|reply| reply.from == from && reply.asked >= asked);
-        if question.run == view.own_news().card.generation && asked <= now && !is_old {
+        if question.run == view.own_news().card.generation && asked <= now.mono && !is_old {
             let shares_host = |node| {
                 view.card(node)
                     .zip(view.card(from))
@@ -106,6 +131,37 @@ impl PeerClocks {
             self.replies.push_back(TimeReply { from, asked, arrived: now, wall });
             self.replies.drain(..self.replies.len().saturating_sub(PEERS_MAX));
         }
+    }
+
+    /// Adopts the time of the peers if a majority of machines agree with each other, but not with this one.
+    pub fn vote(&mut self, view: &ClusterView, config: &Config, now: Now) {
+        let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= config.clock_skew_max.0;
+        let dissent = self.replies.iter().filter_map(|reply| {
+            let correction =
+                ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
+            let time = correction.apply(now).filter(|&time| !agree(time, now.wall))?;
+            Some((reply.arrived.mono.since(reply.asked), time))
+        });
+        // A single peer cannot outvote this node, but it can uphold a correction while the others are down.
+        let is_upheld = self.replies.len() == 1 && self.corrected(now) != now;
+        let has_majority = |time| {
+            2 * dissent.clone().filter(|&(_, other)| agree(time, other)).count() > self.replies.len() + 1
+                || is_upheld && agree(time, self.corrected(now).wall)
+        };
+        // The shortest round trip gives the most precise time.
+        let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
+        self.correction = best
+            .filter(|_| self.has_enough(view))
+            .map(|(_, agreed)| ClockCorrection { measured: now, agreed });
+    }
+
+    pub fn correction(&self) -> Option<ClockCorrection> {
+        self.correction
+    }
+
+    /// Returns the time that the node uses when the machine's clocks show `now`.
+    pub fn corrected(&self, now: Now) -> Now {
+        Now { wall: self.correction.and_then(|it| it.apply(now)).unwrap_or(now.wall), ..now }
     }
 
     /// Returns the median time of this node and its peers. The earlier time wins a tie, because it deletes nothing.
@@ -171,7 +227,7 @@ mod tests {
         let question = TimeQuestion { run: Generation::nth(asker), asked: Duration::from_secs(10) };
         let (mut clocks, view) = (PeerClocks::default(), Bench::new(3).view);
         for (node, &time) in (2..).zip(times) {
-            clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(12, 0).mono);
+            clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(12, 500));
         }
         clocks
     }
@@ -183,6 +239,31 @@ mod tests {
         assert_eq!([median(&[100, 500]), median(&[100]), median(&[900])], [510, 112, 510]);
         assert_eq!(median(&[1, 1, 1, 1, 1, 500, 500, 500]), 510, "only the latest replies should count");
         assert_eq!(told(&[100, 100], 7).median(at(22, 510)), at(22, 510).wall, "another run asked");
+    }
+
+    fn voted(clocks: &mut PeerClocks, now: Now) -> u64 {
+        let bench = Bench::new(3);
+        clocks.vote(&bench.view, &bench.shared.config, now);
+        clocks.corrected(now).wall.0 / SECOND
+    }
+
+    #[test]
+    fn only_a_majority_that_agrees_corrects_the_clock() {
+        let time = |times: &[u64]| voted(&mut told(times, 1), at(22, 510));
+        assert_eq!([time(&[100, 100]), time(&[900, 901]), time(&[900, 100, 900, 900])], [112, 910, 910]);
+        for times in [&[100][..], &[100, 200], &[100, 500], &[501, 502], &[100, 100, 500]] {
+            assert_eq!(time(times), 510, "{times:?}");
+        }
+    }
+
+    #[test]
+    fn a_correction_outlasts_the_loss_of_a_peer_but_not_a_jump() {
+        let mut clocks = told(&[900, 900], 1);
+        voted(&mut clocks, at(12, 500));
+        clocks.replies.pop_front();
+        assert_eq!(voted(&mut clocks, at(22, 510)), 910);
+        assert_eq!(clocks.corrected(at(23, 911)), at(23, 911), "the clock has been set");
+        assert_eq!(voted(&mut told(&[500, 500], 1), at(13, 800)), 800, "the machine has been suspended");
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Shared {
     ) -> Context<'a> {
         let Shared { config, identity, rng, timers, ops, clients, meter, responses, arrivals, clocks, own } =
             self;
-        let (now, disk, out) = (env.now, &mut *env.disk, &mut *env.out);
+        let (now, disk, out) = (clocks.corrected(env.now), &mut *env.disk, &mut *env.out);
         Context {
             config,
             identity,
@@ -81,6 +81,7 @@ impl Shared {
             clocks,
             own,
             now,
+            uncorrected: env.now,
             waited: env.waited,
             disk,
             out,
@@ -108,7 +109,9 @@ pub struct Context<'a> {
     pub clocks: &'a mut PeerClocks,
     /// Messages from this node to itself.
     pub own: &'a mut VecDeque<Message>,
+    /// The time, according to the peers if they have outvoted this machine's wall clock.
     pub now: Now,
+    pub uncorrected: Now,
     /// How long the step's input has waited in the driver's queue.
     pub waited: Duration,
     pub disk: &'a mut dyn Disk,
@@ -282,7 +285,7 @@ impl Context<'_> {
 
     /// Asks this round's gossip `partners` for the time if a comparison is due.
     fn compare_clocks(&mut self, partners: &[NodeId]) {
-        let Some(question) = self.clocks.round(self.view, self.config, self.now) else {
+        let Some(question) = self.clocks.round(self.view, self.config, self.uncorrected) else {
             return;
         };
         self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
@@ -292,11 +295,12 @@ impl Context<'_> {
     }
 
     pub fn tell_time(&mut self, to: NodeId, question: TimeQuestion) {
-        self.send(to, Message::Time(question, self.now.wall));
+        self.send(to, Message::Time(question, self.uncorrected.wall));
     }
 
     pub fn note_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime) {
-        self.clocks.hear(from, question, wall, self.view, self.now.mono);
+        self.clocks.hear(from, question, wall, self.view, self.uncorrected);
+        self.clocks.vote(self.view, self.config, self.uncorrected);
     }
 
     /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not

@@ -141,14 +141,16 @@ impl ExpiredKeys {
     /// may be ahead of the peers' clocks.
     fn is_clock_ahead(&mut self, ctx: &mut Context) -> bool {
         let was_in_doubt = self.clock.is_in_doubt();
-        let steady = self.clock.read(ctx.now, ctx.config.clock_skew_max);
+        let steady = self.clock.read(ctx.uncorrected, ctx.config.clock_skew_max);
         ctx.out.facts.extend((self.clock.is_in_doubt() && !was_in_doubt).then_some(Fact::ClockJumped));
-        steady < ctx.now.wall || ctx.clocks.may_be_ahead(ctx.view, ctx.config, ctx.now)
+        steady < ctx.uncorrected.wall || ctx.clocks.may_be_ahead(ctx.view, ctx.config, ctx.now)
     }
 
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
     fn next_pass(&mut self, replica: &mut Replica, ctx: &Context) -> ExpiryPass {
-        let due = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.clock_skew_max.0));
+        // Deleting can wait until both times agree that a key has expired.
+        let due =
+            WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0));
         if let Some(from) = self.backlog.release(is_crowded(replica, ctx), ctx) {
             replica.store.expires_from = replica.store.expires_from.min(from);
         }

@@ -10,6 +10,7 @@ use crate::causal::ballot::RegisterBallot;
 use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
 use crate::member::view::ClusterView;
+use crate::node::clocks::PeerClocks;
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
@@ -68,6 +69,10 @@ impl<'a> Look<'a> {
             .or_else(|| writes.errand(op))
             .or_else(|| forwards.errand(op))
             .or_else(|| self.at.hints.errand(op))
+    }
+
+    pub fn clocks(self) -> &'a PeerClocks {
+        &self.shared.clocks
     }
 
     pub fn next_op(self) -> OpId {

@@ -1,33 +1,46 @@
 //! A real node's clocks.
 
+use std::sync::{PoisonError, RwLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::base::time::{Instant, Now, WallTime};
+use crate::node::clocks::ClockCorrection;
 
 /// The start of 2025. A clock that shows an earlier time has not been set.
 const EARLIEST: WallTime = WallTime(1_735_689_600_000_000_000);
 pub const UNSET: &str = "the system clock shows a date before 2025, which would corrupt expiry times: \
     set the clock, or wait for NTP";
 
+/// The latest correction that a member has published. Like the system clock, it applies to the whole process.
+static CORRECTION: RwLock<Option<(Clock, ClockCorrection)>> = RwLock::new(None);
+
 /// Returns whether the system clock appears to have been set.
 pub fn is_set() -> bool {
-    wall() >= EARLIEST
+    system_time() >= EARLIEST
 }
 
 /// The node's wall clock and monotonic clock. The monotonic clock starts at zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     anchor: std::time::Instant,
+    published: Option<ClockCorrection>,
 }
 
 impl Clock {
     /// Starts the monotonic clock.
     pub fn start() -> Clock {
-        Clock { anchor: std::time::Instant::now() }
+        Clock { anchor: std::time::Instant::now(), published: None }
     }
 
     pub fn now(&self) -> Now {
-        Now { mono: self.mono(), wall: wall() }
+        Now { mono: self.mono(), wall: system_time() }
+    }
+
+    /// Makes [`wall`] follow the node's correction.
+    pub fn publish(&mut self, correction: Option<ClockCorrection>) {
+        if core::mem::replace(&mut self.published, correction) != correction {
+            *CORRECTION.write().unwrap_or_else(PoisonError::into_inner) = correction.map(|it| (*self, it));
+        }
     }
 
     pub fn mono(&self) -> Instant {
@@ -40,8 +53,14 @@ impl Clock {
     }
 }
 
-/// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date.
+/// Returns the time by which the node judges expiry.
 pub fn wall() -> WallTime {
+    let correction = *CORRECTION.read().unwrap_or_else(PoisonError::into_inner);
+    correction.and_then(|(clock, it)| it.apply(clock.now())).unwrap_or_else(system_time)
+}
+
+/// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date.
+fn system_time() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }

@@ -300,7 +300,8 @@ impl Owner {
     }
 
     /// Publishes the parts of the node's state that client connections need.
-    fn publish(&self) {
+    fn publish(&mut self) {
+        self.clock.publish(self.node.look().clocks().correction());
         let delay = Duration::from_nanos(self.node.look().write_delay().as_nanos());
         self.outlet.set_rest(delay.saturating_mul(REST));
         let layout = self.node.look().placement().map(Placement::layout);

@@ -6,6 +6,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::real::host::clock::wall;
 use crate::real::host::inbox::{Answer, Event};
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::wrong_number;
@@ -68,7 +69,7 @@ fn config(args: &[&[u8]]) -> Result<Action, String> {
 }
 
 pub fn time() -> Value {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = std::time::Duration::from_nanos(wall().0);
     let parts = [now.as_secs().to_string(), now.subsec_micros().to_string()];
     Value::Array(parts.iter().map(|part| Value::bulk(part)).collect())
 }

@@ -114,7 +114,7 @@ impl<'a> Candidate<'a> {
 
     /// Returns the time of the candidate's next step.
     pub fn now(&self) -> Now {
-        self.copy.host.clock.read(self.copy.host.busy_until)
+        self.look().clocks().corrected(self.copy.host.clock.read(self.copy.host.busy_until))
     }
 
     pub fn op(&mut self) -> OpId {

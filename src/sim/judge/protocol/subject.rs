@@ -59,9 +59,9 @@ impl<'a> Subject<'a> {
         &self.world.hosts()[self.host]
     }
 
-    /// Returns the readings of the node's clocks.
+    /// Returns the time that the node uses.
     pub fn now(&self) -> Now {
-        self.machine().clock.read(self.world.now())
+        self.node.node().look().clocks().corrected(self.machine().clock.read(self.world.now()))
     }
 
     /// Returns the node's latest data for `key`. This is slow, so rules use it only to confirm a suspicion.
