@@ -390,12 +390,7 @@ impl Host {
     /// Returns the number of bytes that would be lost if the power failed now. The count ignores removed files that
     /// would reappear.
     pub fn unsynced(&self) -> u64 {
-        let mut now = self.disk.clone();
-        let mut then = self.disk.clone();
-        then.crash(Unsynced::Lost, &mut self.torn.clone());
-        let files = now.list().unwrap_or_default();
-        let mut taken = |file| now.len(file).unwrap_or(0).saturating_sub(then.len(file).unwrap_or(0));
-        files.into_iter().map(&mut taken).sum()
+        self.disk.unsynced()
     }
 
     /// Returns what would remain of `disk` if this host lost power. Ignores transient errors.

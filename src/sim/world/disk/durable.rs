@@ -21,6 +21,17 @@ impl Durable<'_> {
     }
 }
 
+impl SimDisk {
+    /// Returns the number of bytes by which a power failure would shorten the files, or zero if the disk is failing.
+    pub fn unsynced(&self) -> u64 {
+        let lost = |(file, inode): (&FileName, &u64)| {
+            let kept = Durable(self).inode(*file).map_or(0, Inode::durable_len);
+            self.inodes[inode].content().len().saturating_sub(kept)
+        };
+        if self.failing { 0 } else { self.names.iter().map(lost).sum() }
+    }
+}
+
 impl Disk for Durable<'_> {
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
         Ok(self.inode(file)?.read_durable(offset, buffer))
