@@ -9,7 +9,7 @@
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
 //! - [`focus`] proposes plans that keep only a few operations, and [`variants`] proposes random plans.
 //! - An [`attempt`] runs a smaller plan, and the [`shrinker`] keeps trying until no smaller plan reproduces the
-//!   failure.
+//!   failure. [`haste`] ends each run as soon as its result is clear.
 //!
 //! A plan also records the run's [timing](crate::sim::world::timing), so the remaining frames keep their latencies when
 //! operations are removed.
@@ -19,6 +19,7 @@ pub mod counts;
 pub mod failure;
 pub mod faults;
 pub mod focus;
+pub mod haste;
 pub mod listing;
 pub mod load;
 pub mod plan;

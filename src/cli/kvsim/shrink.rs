@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration as RealDuration;
 use std::vec::Vec;
 use std::{format, thread};
@@ -22,7 +22,6 @@ use super::watchdog::watch;
 use crate::base::sorted::SortedMap;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::report::{failure, story, wrap};
-use crate::sim::scenario::Scenario;
 use crate::sim::shrink::attempt::{Runner, Seen, Tried};
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
@@ -95,11 +94,7 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
 
 /// Finds and saves the smallest run that fails in the same way as `ended`.
 pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
-    search_with(plainly, loaded, ended, effort)
-}
-
-fn plainly(scenario: Arc<Scenario>, seed: u64) -> Ended {
-    run::run(scenario, seed, false, &mut |_| {})
+    search_with(run::run_briefly, loaded, ended, effort)
 }
 
 /// Returns the failure to reproduce, or the reason why the run cannot be shrunk.
@@ -193,7 +188,7 @@ fn search_with(
 fn save(runner: Runner, path: &Path, text: String, [title, certificate]: [&str; 2]) -> Result<Ended, String> {
     let loaded = load::read(path, text)?;
     // The scenario has its own entropy, so the seed does not matter.
-    let ended = runner(loaded.scenario.clone(), 0);
+    let ended = runner(loaded.scenario.clone(), 0, &mut |_, _| None);
     let mut lines = format!("{title}\n\n");
     let told = story::all(&ended.world);
     lines.extend(told.iter().take(TOLD).map(|(at, told)| format!("  {:>12}  {told}\n", story::exact(*at))));
@@ -266,9 +261,12 @@ fn first_success(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::{env, fs, process};
 
     use super::*;
+    use crate::sim::drive::run::Shortcut;
+    use crate::sim::scenario::Scenario;
     use crate::sim::world::World;
     use crate::sim::world::operation::{Class, Kind};
 
@@ -290,7 +288,9 @@ mod tests {
         let ended = panicking(listing::recording(&loaded.scenario), 1);
         let path = env::temp_dir().join(format!("kvsim-{}-panics.toml", process::id()));
         let effort = Effort { jobs: Some(1), out: Some(path.clone()), ..Effort::default() };
-        let (_, shrunk) = search_with(panicking, &loaded, &ended, &effort).expect("a plan");
+        let (_, shrunk) =
+            search_with(|scenario, seed, _| panicking(scenario, seed), &loaded, &ended, &effort)
+                .expect("a plan");
         let saved = load::scenario(&path).expect("the saved plan");
         fs::remove_file(path).expect("the file can be removed");
         assert_eq!((shrunk.check.as_str(), shrunk.operations[1], shrunk.faults), ("panic", 1, [1, 0]));
@@ -298,6 +298,30 @@ mod tests {
         let again = panicking(saved.scenario.clone(), 7);
         assert!(again.reasons[0].contains("planted"), "{:?}", again.reasons);
         assert!(failure::page(&again, 100).contains(" del k0"), "the page lists the last operations");
-        assert!(plainly(saved.scenario, 7).reasons.is_empty(), "the plan passes without the panic");
+        let plain = run::run(saved.scenario, 7, false, &mut |_| {});
+        assert!(plain.reasons.is_empty(), "the plan passes without the panic");
+    }
+
+    /// Runs a scenario as if a plan without faults failed only as long as its run ends early.
+    fn misleading(scenario: Arc<Scenario>, seed: u64, shortcut: Shortcut<'_>) -> Ended {
+        let mut ended = run::run_briefly(scenario, seed, shortcut);
+        if ended.world.faults().is_empty() && ended.checks.iter().any(|check| check.name == "service") {
+            ended.checks.retain(|check| check.ok);
+        }
+        ended
+    }
+
+    #[test]
+    fn a_plan_that_a_complete_run_does_not_confirm_is_discarded() {
+        let text = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.latency.get.max = '1us'\n\
+                    clients.operations = [{ at = '900ms', client = 0, op = 'get', key = 'k0', node = 'n1' }]\n\
+                    [[fault]]\npause = { at = '100ms', for = '10ms', node = 'n1' }\n";
+        let loaded = load::read(Path::new("misleads.toml"), text.into()).expect("a scenario");
+        let ended = run::run(listing::recording(&loaded.scenario), 1, false, &mut |_| {});
+        let path = env::temp_dir().join(format!("kvsim-{}-misleads.toml", process::id()));
+        let effort = Effort { jobs: Some(1), out: Some(path.clone()), ..Effort::default() };
+        let (_, shrunk) = search_with(misleading, &loaded, &ended, &effort).expect("a plan");
+        fs::remove_file(path).expect("the file can be removed");
+        assert_eq!((shrunk.minimal, shrunk.faults), (true, [1, 1]));
     }
 }

@@ -17,6 +17,9 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::operation::Class;
 
+/// A verdict, the reasons for it, and the result of each check.
+pub type Conclusion = (Verdict, Vec<String>, Vec<Check>);
+
 /// Why a run ended.
 pub enum Stop {
     /// The cluster has recovered. These checks have run on copies of it.
@@ -30,6 +33,8 @@ pub enum Stop {
     /// The simulation diverged from its twin. The string describes the difference.
     Parted(String),
     Unhealed(Unhealed),
+    /// The caller has seen enough, and has drawn its own conclusion.
+    Decided(Conclusion),
 }
 
 /// Runs all applicable checks on a run that ended for the reason given by `stop`. Returns the verdict, the reasons for

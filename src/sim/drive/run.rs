@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::time::{Duration, Instant};
-use crate::sim::drive::conclude::{Stop, conclude, cut_short, is_undamaged};
+use crate::sim::drive::conclude::{Conclusion, Stop, conclude, cut_short, is_undamaged};
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
@@ -49,6 +49,18 @@ impl Ended {
     }
 }
 
+/// A point at which a [`Shortcut`] may end a run.
+#[derive(Clone, Copy)]
+pub enum Stage {
+    /// All events up to this time have been processed, and the run would continue.
+    Reached(Instant),
+    /// The cluster has recovered. The checks that continue it in a copy would follow.
+    Recovered,
+}
+
+/// A function that ends a run early by returning a conclusion.
+pub type Shortcut<'a> = &'a mut dyn FnMut(&Simulation, Stage) -> Option<Conclusion>;
+
 /// Runs a simulation to completion, optionally alongside a twin that verifies determinism.
 struct Driver<'a> {
     simulation: Simulation,
@@ -56,6 +68,7 @@ struct Driver<'a> {
     heals: Heals,
     /// A callback that runs before each event and may modify the event.
     tell: Option<&'a mut dyn FnMut(&mut World)>,
+    shortcut: Option<Shortcut<'a>>,
 }
 
 /// Runs `scenario` with `seed` to completion. If `twin` is true, a second simulation runs in lockstep, and the run ends
@@ -78,6 +91,11 @@ pub fn run_told<'a>(
     finish(Driver { tell: Some(tell), ..Driver::begin(scenario, seed, twin) }, seed, progress)
 }
 
+/// Like [`run`], but lets `shortcut` end the run early.
+pub fn run_briefly(scenario: Arc<Scenario>, seed: u64, shortcut: Shortcut<'_>) -> Ended {
+    finish(Driver { shortcut: Some(shortcut), ..Driver::begin(scenario, seed, false) }, seed, &mut |_| {})
+}
+
 fn finish(mut driver: Driver<'_>, seed: u64, progress: &mut dyn FnMut(&World)) -> Ended {
     // After a panic, the simulation is only inspected and is never stepped again.
     let stop = catch_unwind(AssertUnwindSafe(|| driver.drive(progress)));
@@ -96,6 +114,7 @@ fn finish(mut driver: Driver<'_>, seed: u64, progress: &mut dyn FnMut(&World)) -
             let check = Check::failed("heal", &reasons, findings);
             (verdict, reasons, std::vec![check])
         }
+        Ok(Stop::Decided(conclusion)) => conclusion,
         Ok(stop) => conclude(&simulation, &stop),
     };
     if matches!(verdict, Verdict::Pass | Verdict::Vacuous) {
@@ -120,7 +139,7 @@ impl<'a> Driver<'a> {
     fn new(simulation: Simulation, twin: Option<Simulation>) -> Driver<'a> {
         let heals = Heals::new(simulation.world.scenario().heal);
         let twins = twin.map(|twin| Twins::new(&simulation, twin));
-        Driver { simulation, twins, heals, tell: None }
+        Driver { simulation, twins, heals, tell: None, shortcut: None }
     }
 
     /// Runs the simulation to its end and returns the reason it stopped. If there is a twin, the two simulations are
@@ -155,14 +174,23 @@ impl<'a> Driver<'a> {
                 if recovery.is_complete(&self.simulation.world, until == end)
                     && is_undamaged(&self.simulation)
                 {
-                    return Stop::Recovered(self.check_copies());
+                    return self
+                        .decide(Stage::Recovered)
+                        .unwrap_or_else(|| Stop::Recovered(self.check_copies()));
                 }
                 ask = until + ASK_EVERY;
             }
             if until == end {
                 return Stop::Stuck;
             }
+            if let Some(stop) = self.decide(Stage::Reached(until)) {
+                return stop;
+            }
         }
+    }
+
+    fn decide(&mut self, stage: Stage) -> Option<Stop> {
+        self.shortcut.as_mut()?(&self.simulation, stage).map(Stop::Decided)
     }
 
     /// If the casualties are due by `until`, judges the run up to their death, which voids most promises.

@@ -1,5 +1,6 @@
 //! An attempt runs one plan with different timings until a run reproduces the original failure.
 
+use core::cmp::Reverse;
 use std::format;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::string::String;
@@ -7,12 +8,13 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use super::failure::Failure;
+use super::haste::{Haste, Lookout};
 use super::load;
 use super::plan::{Part, Plan, Redraw};
 use crate::base::checksum::{checksum, mix, state_hash};
-use crate::base::sorted::SortedMap;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::Instant;
-use crate::sim::drive::run::Ended;
+use crate::sim::drive::run::{Ended, Shortcut};
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::verdict::Verdict;
@@ -27,7 +29,7 @@ const SEEDS_MAX: u64 = 24;
 const ROUGHNESS: [u64; 3] = [4, 10, 25];
 
 /// A function that runs a scenario with a seed. Tests supply one that panics, because a correct core never does.
-pub type Runner = fn(Arc<Scenario>, u64) -> Ended;
+pub type Runner = fn(Arc<Scenario>, u64, Shortcut<'_>) -> Ended;
 
 /// The details of a run that reproduces the failure.
 #[derive(Clone, Debug)]
@@ -111,14 +113,18 @@ fn cost(ended: &Ended) -> u64 {
 /// Returns the name of a client group or a fault without which the plan passes. Such an obstacle shows that a missed
 /// deadline is still within reach. Adds the cost of the runs to `events`.
 fn obstacle(runner: Runner, plan: &Plan, events: &mut u64) -> Option<String> {
-    let groups = (0..plan.groups().count())
-        .filter_map(|index| Some((format!("client group {}", index + 1), load::without_group(plan, index)?)));
+    // The run without the largest group is the cheapest, and the most likely to pass.
+    let mut groups: Vec<_> = plan.groups().map(<[_]>::len).enumerate().collect();
+    groups.order_by_key(|&(index, operations)| (Reverse(operations), index));
+    let groups = groups.into_iter().filter_map(|(index, _)| {
+        Some((format!("client group {}", index + 1), load::without_group(plan, index)?))
+    });
     let faults = (0..plan.faults().len())
         .map(|index| (format!("fault {}", index + 1), plan.keeping(&|part| *part != Part::Fault(index))));
     let mut passes = |control: &Plan| {
         let scenario = Scenario::read(&control.text_without_timing(), "control").ok()?;
         let (seed, timing) = timings(control).next()?;
-        let run = || runner(Arc::new(Scenario { timing, ..scenario }), seed);
+        let run = || runner(Arc::new(Scenario { timing, ..scenario }), seed, &mut |_, _| None);
         let ended = catch_unwind(AssertUnwindSafe(run)).ok()?;
         *events += cost(&ended);
         Some(ended.verdict == Verdict::Pass)
@@ -132,13 +138,16 @@ pub fn attempt(
     runner: Runner,
     plan: Plan,
     budget: u64,
-    failure: &Failure,
+    (failure, haste): (&Failure, Haste),
     missed: &SortedMap<u64, u64>,
 ) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.
     let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
-    let run = |seed, timing| runner(Arc::new(Scenario { timing, ..scenario.clone() }), seed);
+    let run = |seed, timing| {
+        let (scenario, mut lookout) = (Scenario { timing, ..scenario.clone() }, Lookout::new(failure, haste));
+        runner(Arc::new(scenario), seed, &mut |simulation, stage| lookout.look(simulation, stage))
+    };
     let (mut spent, mut identities) = (0, Vec::new());
     for (seed, timing) in timings(&plan) {
         if spent > budget {

@@ -21,6 +21,7 @@ use toml::Table;
 use super::attempt::{Miss, Runner, Seen, Tried, attempt};
 use super::failure::Failure;
 use super::focus::Focus;
+use super::haste::Haste;
 use super::load;
 use super::plan::{Part, Plan, Redraw};
 use super::rewrite;
@@ -84,6 +85,7 @@ pub struct Shrinker<'a> {
     deferred: u64,
     /// The other failures encountered during the search, with their counts.
     pub met: SortedMap<Failure, u64>,
+    haste: Haste,
     runner: Runner,
     search: &'a Search<'a>,
     tell: &'a dyn Fn(&Plan, u64),
@@ -110,6 +112,7 @@ impl<'a> Shrinker<'a> {
             sampled: 0,
             deferred: 0,
             met,
+            haste: Haste::Misses,
             runner,
             search,
             tell,
@@ -141,8 +144,46 @@ impl<'a> Shrinker<'a> {
             || self.vary(listed, 0)?)
     }
 
-    /// Shrinks the plan until it is 1-minimal.
+    /// Shrinks the plan until it is 1-minimal. Even if time runs out, a complete run of the best plan has failed.
     pub fn shrink(&mut self, generated: Option<&Plan>) -> Progress<()> {
+        let first = (self.best.clone(), self.seen.clone(), self.sampled, self.deferred);
+        self.haste = Haste::All;
+        let mut progress = self.minimise(generated);
+        if self.best != first.0 && !self.confirm() {
+            (self.best, self.seen, self.sampled, self.deferred) = first;
+            self.haste = Haste::Misses;
+            progress = progress.and_then(|()| self.minimise(generated));
+        }
+        progress.and_then(|()| self.certify())
+    }
+
+    /// Returns whether a complete run of the best plan fails in the same way.
+    fn confirm(&self) -> bool {
+        attempt(self.runner, self.best.clone(), 0, (&self.failure, Haste::None), &SortedMap::new())
+            .found
+            .is_some()
+    }
+
+    /// Repeats the removal of each single part with complete runs, so that 1-minimality does not rest on a look at an
+    /// unrecovered cluster. Only the search for a broken safety promise takes such looks.
+    fn certify(&mut self) -> Progress<()> {
+        (self.haste, self.missed) = (Haste::None, SortedMap::new());
+        while self.failure.survives_any_timing() {
+            let best = self.best.clone();
+            let parts =
+                [best.choice_parts(), best.fault_parts(), best.operation_parts(), best.setting_parts()]
+                    .concat();
+            if self
+                .adopt(parts.len(), 0, &|number| Some(best.keeping(&|part| *part != parts[number])))?
+                .is_none()
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn minimise(&mut self, generated: Option<&Plan>) -> Progress<()> {
         if self.best.operations() > LARGE {
             self.vary(&self.best.clone(), EVENTS_TO_FIND)?;
         }
@@ -239,13 +280,14 @@ impl<'a> Shrinker<'a> {
         budget: u64,
         candidate: &(dyn Fn(usize) -> Option<Plan> + Sync),
     ) -> Progress<Option<usize>> {
-        let Shrinker { failure, best, missed, runner, .. } = &*self;
+        let Shrinker { best, missed, runner, .. } = &*self;
+        let sought = (&self.failure, self.haste);
         let results = (self.search)(count, &|number| match candidate(number) {
-            Some(plan) if plan.table != best.table => attempt(*runner, plan, budget, failure, missed),
+            Some(plan) if plan.table != best.table => attempt(*runner, plan, budget, sought, missed),
             // This plan differs from the best one only in listing fewer timing choices. Redrawing the timing would undo
             // that reduction.
             Some(plan) if plan.choices().len() < best.choices().len() => {
-                attempt(*runner, plan, 0, failure, missed)
+                attempt(*runner, plan, 0, sought, missed)
             }
             _ => Tried::default(),
         });
@@ -427,7 +469,7 @@ mod tests {
             failed: Vec::new(),
             obstacle: None,
         };
-        let mut shrinker = Shrinker::new((failure, seen), |_, _| unreachable!(), &search, &|_, _| {});
+        let mut shrinker = Shrinker::new((failure, seen), |_, _, _| unreachable!(), &search, &|_, _| {});
         let table = "cluster.nodes = 1\nrun.duration = '1s'\nclients = []\nfault = []".parse().expect("TOML");
         let listed = Plan { table, ..shrinker.best.clone() };
         assert!(matches!(shrinker.begin(&listed, None), Ok(false)));
