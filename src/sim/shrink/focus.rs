@@ -110,6 +110,23 @@ impl Focus {
     }
 }
 
+/// Returns the plan with only the story of the last operation that the finding refers to: everything on its key up to
+/// the last write, and then the reads through its node. A read through another node might repair the faulty replica.
+pub fn story(plan: &Plan, seen: &Seen) -> Option<Plan> {
+    let operations = by_time(plan);
+    let place = named(&operations, seen).into_iter().max()?;
+    let last = &operations[place];
+    let on_key = || operations[..=place].iter().filter(|one| one.key == last.key);
+    let written = on_key().rfind(|one| one.entry.get("op").and_then(Value::as_str) != Some("get"))?.at;
+    let kept = on_key().filter(|one| one.at <= written || one.entry.get("node") == last.entry.get("node"));
+    let kept: SortedSet<&Part> = kept.map(|one| &one.part).collect();
+    let short = plan.keeping(&|part| !matches!(part, Part::Operation(..)) || kept.contains(&part));
+    let end = seen.finding.as_ref()?.at.unwrap_or(seen.end);
+    let mut short = rewrite::until(&short, Duration(end.0 + 1_000_000).min(plan.duration()));
+    short.set("run", "heal_every", "0s".into());
+    Some(Plan { timing: None, ..rewrite::with_early_stops(short) })
+}
+
 /// Returns candidate sets of operations:
 ///
 /// - the operations that the finding refers to: alone, with their neighbours, or with the operations just before each
@@ -195,4 +212,37 @@ pub fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
     }
     all.order_by_key(|operation| operation.at);
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::drive::run;
+    use crate::sim::judge::check::finding::Finding;
+    use crate::sim::scenario::Scenario;
+
+    #[test]
+    fn a_story_omits_other_keys_and_reads_that_might_repair_and_keeps_stops_on_time() {
+        let text = "cluster.nodes = 2\nrun.duration = '2s'\nfault = [{ stop = { at = '1300ms', node = 'n1' } }]\n\
+            [[clients]]\noperations = [\
+            { at = '1100ms', client = 0, op = 'put', key = 'k0', value = '1', node = 'n1' },\
+            { at = '1200ms', client = 0, op = 'get', key = 'k0', node = 'n1' },\
+            { at = '1250ms', client = 0, op = 'get', key = 'k1', node = 'n2' },\
+            { at = '1400ms', client = 0, op = 'get', key = 'k0', node = 'n2' }]";
+        let scenario = Scenario::read(text, "story").expect("a scenario");
+        let world = run::run(scenario.into(), 1, false, &mut |_| {}).world;
+        let finding = Some(Finding::new("any", "".into()).by(&world.history()[3]));
+        let seen = Seen {
+            finding,
+            end: world.now(),
+            events: 0,
+            is_in_copy: false,
+            failed: Vec::new(),
+            obstacle: None,
+        };
+        let plan = Plan { table: text.parse().expect("TOML"), timing: None, seed: 1, redraw: Redraw::Usual };
+        let story = story(&plan, &seen).expect("the finding names an operation");
+        assert_eq!(by_time(&story).iter().map(|one| one.at / 1_000_000).collect::<Vec<_>>(), [1_100, 1_400]);
+        assert_eq!(story.fault_starts(), [Duration::from_millis(300)]);
+    }
 }

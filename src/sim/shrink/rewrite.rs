@@ -13,6 +13,7 @@ use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::file::table_of;
 use crate::sim::scenario::swarm::draws;
+use crate::sim::world::handlers::CRASH_WITHIN;
 use crate::sim::world::timing::{Choice, NEAR};
 
 /// Ends the run at `end` and drops everything that would start later.
@@ -65,6 +66,17 @@ pub fn with_crashes_on(plan: &Plan, moment: &str) -> Plan {
     let mut plan = plan.clone();
     for crash in plan.faults_mut().iter_mut().filter_map(|fault| fault.get_mut("crash")?.as_table_mut()) {
         crash.insert("on".into(), moment.into());
+    }
+    plan
+}
+
+/// Starts each `stop` so early that it strikes an idle node at the time at which it would strike a busy one. A stop
+/// waits for unsynced data, so without load it would fall behind the operations and faults that used to follow it.
+pub fn with_early_stops(mut plan: Plan) -> Plan {
+    for stop in plan.faults_mut().iter_mut().filter_map(|fault| fault.get_mut("stop")?.as_table_mut()) {
+        if let Some(at) = span(stop, "at").filter(|at| *at > CRASH_WITHIN) {
+            set_span(stop, "at", Duration(at.0 - CRASH_WITHIN.0));
+        }
     }
     plan
 }

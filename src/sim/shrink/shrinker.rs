@@ -20,7 +20,7 @@ use toml::Table;
 
 use super::attempt::{Miss, Runner, Seen, Tried, attempt};
 use super::failure::Failure;
-use super::focus::Focus;
+use super::focus::{Focus, story};
 use super::haste::Haste;
 use super::load;
 use super::plan::{Part, Plan, Redraw};
@@ -135,7 +135,10 @@ impl<'a> Shrinker<'a> {
         let focus = Focus::new(listed, &self.seen, &self.failure);
         let [to_focus, to_find] =
             [EVENTS_TO_FOCUS, EVENTS_TO_FIND].map(|most| most.min(RUNS_TO_GUESS * self.seen.events));
-        if self.focus(&focus, ..=SMALL, to_focus)? || self.vary(listed, to_find)? {
+        if self.focus(&focus, ..=SMALL, to_focus)?
+            || self.retell(listed, to_focus / 4)?
+            || self.vary(listed, to_find)?
+        {
             return Ok(true);
         }
         self.deferred = EVENTS_TO_FIND - to_find;
@@ -320,6 +323,14 @@ impl<'a> Shrinker<'a> {
         let budget = (budget / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
         let numbers = focus.sized(sizes);
         Ok(self.adopt(numbers.len(), budget, &|place| focus.plan(numbers[place]))?.is_some())
+    }
+
+    /// Tries the [`story`] of the finding with many seeds, because a fault may have to hit the right spot of much less
+    /// data. Returns whether it fails in the same way. A limit applies only to the scenario's own schedule.
+    fn retell(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
+        let story = story(plan, &self.seen)
+            .filter(|story| story.operations() <= SMALL && story.operations() < plan.operations());
+        Ok(!self.failure.is_over_limit() && self.adopt(1, budget, &|_| story.clone())?.is_some())
     }
 
     /// Tries random variants of the plan. Returns whether any of them fails in the same way. If the failure is an

@@ -21,6 +21,7 @@ mod stale;
 mod watch;
 
 pub use disks::Destruction;
+pub use processes::CRASH_WITHIN;
 
 use crate::sim::world::World;
 use crate::sim::world::event::Event;

@@ -16,7 +16,7 @@ use crate::storage;
 
 /// The maximum time that a crash waits for its `Moment`, or that a stop waits for the node to have unsynced data.
 /// Terminating a process that has no unsynced data would prove little.
-const CRASH_WITHIN: Duration = Duration::from_secs(1);
+pub const CRASH_WITHIN: Duration = Duration::from_secs(1);
 /// The delay before the supervisor restarts a node that stopped because of a disk problem.
 const SUPERVISED: Duration = Duration::from_secs(2);
 /// The exclusive upper bound on the random number of steps or disk operations before a crash strikes.
