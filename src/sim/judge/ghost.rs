@@ -26,6 +26,7 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::node::config::{Config, HINT_AGE_MAX};
 use crate::node::limits::Limits;
+use crate::repair::hint::weight_of;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
@@ -33,9 +34,11 @@ use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
+use crate::sim::world::fault::FaultKind;
 use crate::sim::world::host::Host;
 use crate::sim::world::host::{host_of, supersedes};
 use crate::sim::world::operation::{Class, End, Operation};
+use crate::sim::world::workload::plan::ClientPlan;
 
 pub type Version = (Bytes, Dot);
 
@@ -314,7 +317,10 @@ impl Ghost {
         });
         let mut remains: Vec<(usize, Remains)> = remains.collect();
         let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
-        let may_drop = |host: usize| instead.is_some() && may_drop_hints(world.hosts()[host].config());
+        let most =
+            instead.map(|_| most_hints(&world.scenario().clients, world.hosts().len() + replacements(world)));
+        let may_drop =
+            |host: usize| most.is_some_and(|most| may_drop_hints(world.hosts()[host].config(), most));
         let hinted = hints(&mut remains, &mut live, may_drop, instead.map(|(host, _)| &world.hosts()[host]));
         let mut lost = Losses::default();
         // While all nodes are down, only their disks know the layout.
@@ -453,10 +459,32 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> SortedMa
     stores.collect()
 }
 
+fn replacements(world: &World) -> usize {
+    world.faults().iter().filter(|fault| fault.action.kind() == FaultKind::Replace).count()
+}
+
+/// Returns an upper bound on the number of a node's hints. A node keeps at most one per key and target.
+fn most_hints(clients: &[ClientPlan], targets: usize) -> usize {
+    // This exceeds the number of keys that share one number, such as `k7`, `c7` and `s7`.
+    const KINDS: usize = 16;
+    // The `own` action keeps switching to new keys.
+    let keys = |plan: &ClientPlan| match plan.script.is_listed() {
+        true => {
+            let of_client = |place| (0..).map_while(move |turn| plan.script.get(place, turn));
+            let keys: SortedSet<Bytes> =
+                (0..plan.count).flat_map(of_client).map(|it| it.key.clone()).collect();
+            keys.iter().map(|key| weight_of(key)).sum()
+        }
+        false if plan.mix.own > 0 => usize::MAX,
+        false => KINDS * plan.keys as usize,
+    };
+    clients.iter().map(keys).fold(0, usize::saturating_add).saturating_mul(targets)
+}
+
 /// Returns whether a node's hints may fill their space or expire within a run. No run comes near the default limits.
-fn may_drop_hints(config: &Config) -> bool {
+fn may_drop_hints(config: &Config, most_hints: usize) -> bool {
     config.limits.hints_bytes_max < Limits::default().hints_bytes_max
-        || config.limits.hints_max < Limits::default().hints_max
+        || config.limits.hints_max < Limits::default().hints_max.min(most_hints)
         || config.hint_age_max < HINT_AGE_MAX
 }
 
@@ -554,6 +582,20 @@ pub fn has_last_vote(world: &World, harmed: usize) -> bool {
 mod tests {
     use super::*;
     use crate::sim::judge::check::sample::Sample;
+    use crate::sim::scenario::Scenario;
+
+    #[test]
+    fn a_limit_that_the_clients_cannot_reach_drops_no_hints() {
+        let may_drop = |limit: u32, action: &str| {
+            let text = std::format!(
+                "[cluster]\nnodes = 3\n[run]\nduration = '9s'\n[limits]\nhints_max = {limit}
+                 [clients]\nkeys = 10\nmix = {{ {action} = 1 }}"
+            );
+            let scenario = Scenario::read(&text, "hints").expect("a valid scenario");
+            may_drop_hints(&scenario.nodes[0], most_hints(&scenario.clients, 3))
+        };
+        assert!(may_drop(10, "put") && may_drop(1_000, "own") && !may_drop(1_000, "put"));
+    }
 
     #[test]
     fn a_loss_excuses_later_operations_but_a_lost_hint_excuses_only_those_on_its_key() {
