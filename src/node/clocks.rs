@@ -69,10 +69,13 @@ impl ClockCorrection {
     /// Returns the agreed time, or `None` if the clock has jumped since the measurement. The clock may then have been
     /// set, or the machine may have been suspended while its monotonic clock stood still.
     pub fn apply(&self, now: Now) -> Option<WallTime> {
-        let elapsed = now.wall.0.checked_sub(self.measured.wall.0)?;
-        let is_steady = elapsed.abs_diff(now.mono.since(self.measured.mono).0) <= JUMP.0;
-        is_steady.then_some(WallTime(self.agreed.0.saturating_add(elapsed)))
+        let elapsed = now.wall.0.saturating_sub(self.measured.wall.0);
+        (!has_jumped(self.measured, now)).then_some(WallTime(self.agreed.0.saturating_add(elapsed)))
     }
+}
+
+fn has_jumped(before: Now, now: Now) -> bool {
+    before.wall.0.saturating_add(now.mono.since(before.mono).0).abs_diff(now.wall.0) > JUMP.0
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -86,6 +89,9 @@ pub struct PeerClocks {
     /// The lead of this node's clock in the last round, in milliseconds.
     lead: i64,
     correction: Option<ClockCorrection>,
+    voted: Now,
+    /// When a vote last noticed a jump. The reply to an earlier question may have waited through a suspension.
+    steady_since: Instant,
 }
 
 impl PeerClocks {
@@ -135,24 +141,30 @@ impl PeerClocks {
 
     /// Adopts the time of the peers if a majority of machines agree with each other, but not with this one.
     pub fn vote(&mut self, view: &ClusterView, config: &Config, now: Now) {
-        let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= config.clock_skew_max.0;
-        let dissent = self.replies.iter().filter_map(|reply| {
-            let correction =
-                ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
-            let time = correction.apply(now).filter(|&time| !agree(time, now.wall))?;
-            Some((reply.arrived.mono.since(reply.asked), time))
-        });
-        // A single peer cannot outvote this node, but it can uphold a correction while the others are down.
-        let is_upheld = self.replies.len() == 1 && self.corrected(now) != now;
+        if has_jumped(core::mem::replace(&mut self.voted, now), now) {
+            self.steady_since = now.mono;
+        }
+        let current = self.correction.and_then(|it| it.apply(now));
+        let skew = config.clock_skew_max.0;
+        let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= skew;
+        // With a single threshold, an error close to it would switch the correction on and off.
+        let ignored = if current.is_some() { skew / 2 } else { skew };
+        let dissent =
+            self.replies.iter().filter(|reply| reply.asked >= self.steady_since).filter_map(|reply| {
+                let correction =
+                    ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
+                let time = correction.apply(now).filter(|time| time.0.abs_diff(now.wall.0) > ignored)?;
+                Some((reply.arrived.mono.since(reply.asked), time))
+            });
         let has_majority = |time| {
-            2 * dissent.clone().filter(|&(_, other)| agree(time, other)).count() > self.replies.len() + 1
-                || is_upheld && agree(time, self.corrected(now).wall)
+            let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
+            // The peers that still reply can uphold a correction while the others are down.
+            current.is_some_and(|current| agree(time, current)) && 2 * votes > self.replies.len()
+                || votes >= votes_needed(view, config)
         };
         // The shortest round trip gives the most precise time.
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
-        self.correction = best
-            .filter(|_| self.has_enough(view))
-            .map(|(_, agreed)| ClockCorrection { measured: now, agreed });
+        self.correction = best.map(|(_, agreed)| ClockCorrection { measured: now, agreed });
     }
 
     pub fn correction(&self) -> Option<ClockCorrection> {
@@ -204,6 +216,17 @@ impl PeerClocks {
     }
 }
 
+/// Returns how many peers can outvote this node: a majority of all machines, or a full sample of a large cluster.
+fn votes_needed(view: &ClusterView, config: &Config) -> usize {
+    let (members, mut machines) = (view.members(), Vec::from([&config.site]));
+    for (card, _) in members.iter().filter(|(card, _)| card.node != view.own_news().card.node) {
+        if machines.len() < 2 * PEERS_MAX && !machines.iter().any(|site| site.shares_host(&card.site)) {
+            machines.push(&card.site);
+        }
+    }
+    (machines.len() / 2 + 1).clamp(2, PEERS_MAX)
+}
+
 /// Returns whether `node` is a peer that is up, understands the question and has a clock of its own.
 pub fn can_tell_time(node: NodeId, view: &ClusterView, config: &Config) -> bool {
     view.version(node) >= Some(CLOCKS_SINCE)
@@ -225,7 +248,8 @@ mod tests {
     /// Returns the state after the peers have reported `times`, with a round trip from second 10 to second 12.
     fn told(times: &[u64], asker: u32) -> PeerClocks {
         let question = TimeQuestion { run: Generation::nth(asker), asked: Duration::from_secs(10) };
-        let (mut clocks, view) = (PeerClocks::default(), Bench::new(3).view);
+        let (mut clocks, view) =
+            (PeerClocks { voted: at(10, 498), ..Default::default() }, Bench::new(3).view);
         for (node, &time) in (2..).zip(times) {
             clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(12, 500));
         }
@@ -250,10 +274,12 @@ mod tests {
     #[test]
     fn only_a_majority_that_agrees_corrects_the_clock() {
         let time = |times: &[u64]| voted(&mut told(times, 1), at(22, 510));
-        assert_eq!([time(&[100, 100]), time(&[900, 901]), time(&[900, 100, 900, 900])], [112, 910, 910]);
-        for times in [&[100][..], &[100, 200], &[100, 500], &[501, 502], &[100, 100, 500]] {
+        assert_eq!([time(&[100, 100]), time(&[900, 901])], [112, 910]);
+        for times in [&[100][..], &[100, 200], &[100, 500], &[501, 502]] {
             assert_eq!(time(times), 510, "{times:?}");
         }
+        let needed = [1, 3, 4, 7, 30].map(Bench::new).map(|it| votes_needed(&it.view, &it.shared.config));
+        assert_eq!(needed, [2, 2, 3, 4, 6]);
     }
 
     #[test]
@@ -264,6 +290,8 @@ mod tests {
         assert_eq!(voted(&mut clocks, at(22, 510)), 910);
         assert_eq!(clocks.corrected(at(23, 911)), at(23, 911), "the clock has been set");
         assert_eq!(voted(&mut told(&[500, 500], 1), at(13, 800)), 800, "the machine has been suspended");
+        let mut clocks = PeerClocks { voted: at(10, 100), ..told(&[100, 100], 1) };
+        assert_eq!(voted(&mut clocks, at(12, 500)), 500, "the replies have waited through a suspension");
     }
 
     #[test]

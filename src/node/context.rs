@@ -111,6 +111,7 @@ pub struct Context<'a> {
     pub own: &'a mut VecDeque<Message>,
     /// The time, according to the peers if they have outvoted this machine's wall clock.
     pub now: Now,
+    /// The machine's own time. Unlike a correction, it survives a restart, so stored local times rely on it.
     pub uncorrected: Now,
     /// How long the step's input has waited in the driver's queue.
     pub waited: Duration,

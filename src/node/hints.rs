@@ -126,7 +126,7 @@ impl Hints {
         let refused = op != NO_REPLY && replica.is_backlogged(from, ctx);
         let known = if op == NO_REPLY { None } else { self.kept_of(key, replica, ctx) };
         // Requested hints are never dropped, because the coordinator may be relying on them.
-        let since = if op == NO_REPLY { ctx.now.wall } else { LASTING };
+        let since = if op == NO_REPLY { ctx.uncorrected.wall } else { LASTING };
         let position = if refused { None } else { self.keep(target, key, siblings, since, replica, ctx) };
         if position.is_none() && from == ctx.me() && op != NO_REPLY {
             replica.numbering.hint_gone(key);
@@ -306,7 +306,7 @@ impl Hints {
     /// Drops expired hints and hands off any others that a replica can currently accept. The number of hints in flight
     /// is limited by a window, which shrinks while background work is slowing down client requests.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let limit = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.hint_age_max.0));
+        let limit = WallTime(ctx.uncorrected.wall.0.saturating_sub(ctx.config.hint_age_max.0));
         for _ in 0..ctx.config.limits.hints_dropped {
             if !self.drop_oldest(limit, Fact::HintExpired, replica, ctx) {
                 break;

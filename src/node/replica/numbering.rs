@@ -175,7 +175,8 @@ impl Numbering {
         let members = placement.layout().members();
         // The wall clock may have been set back since the cluster was founded.
         let waited = ctx.now.mono.since(*self.looks_since.get_or_insert(ctx.now.mono));
-        let age = Duration(ctx.now.wall.0.saturating_sub(placement.layout().founding.at.0)).max(waited);
+        let age =
+            Duration(ctx.uncorrected.wall.0.saturating_sub(placement.layout().founding.at.0)).max(waited);
         if members.len() == 1 && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
             return;
         }

@@ -2,6 +2,7 @@
 
 use std::sync::{PoisonError, RwLock};
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::vec::Vec;
 
 use crate::base::time::{Instant, Now, WallTime};
 use crate::node::clocks::ClockCorrection;
@@ -11,8 +12,8 @@ const EARLIEST: WallTime = WallTime(1_735_689_600_000_000_000);
 pub const UNSET: &str = "the system clock shows a date before 2025, which would corrupt expiry times: \
     set the clock, or wait for NTP";
 
-/// The latest correction that a member has published. Like the system clock, it applies to the whole process.
-static CORRECTION: RwLock<Option<(Clock, ClockCorrection)>> = RwLock::new(None);
+/// The clocks of the members that have a correction. Like the system clock, a correction applies to the whole process.
+static CORRECTED: RwLock<Vec<Clock>> = RwLock::new(Vec::new());
 
 /// Returns whether the system clock appears to have been set.
 pub fn is_set() -> bool {
@@ -39,7 +40,9 @@ impl Clock {
     /// Makes [`wall`] follow the node's correction.
     pub fn publish(&mut self, correction: Option<ClockCorrection>) {
         if core::mem::replace(&mut self.published, correction) != correction {
-            *CORRECTION.write().unwrap_or_else(PoisonError::into_inner) = correction.map(|it| (*self, it));
+            let mut all = CORRECTED.write().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|other| other.anchor != self.anchor);
+            all.extend(correction.map(|_| *self));
         }
     }
 
@@ -55,8 +58,8 @@ impl Clock {
 
 /// Returns the time by which the node judges expiry.
 pub fn wall() -> WallTime {
-    let correction = *CORRECTION.read().unwrap_or_else(PoisonError::into_inner);
-    correction.and_then(|(clock, it)| it.apply(clock.now())).unwrap_or_else(system_time)
+    let all = CORRECTED.read().unwrap_or_else(PoisonError::into_inner);
+    all.iter().find_map(|clock| clock.published?.apply(clock.now())).unwrap_or_else(system_time)
 }
 
 /// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date.

@@ -201,7 +201,7 @@ impl Handle {
             true => BTreeSet::new(),
             false => Turns::shared_lanes(&requests, &self.server.inbox.strong()).collect(),
         };
-        let _turns = self.server.turns.take(lanes, Mode::Shared).await;
+        let _turns = self.server.turns.share(lanes).await;
         let writes: Vec<bool> = requests.iter().map(|request| request.command.is_write()).collect();
         let asked = (0..).zip(requests).map(|(seq, request)| Asked {
             origin: Origin { seq, part: 0 },

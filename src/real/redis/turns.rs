@@ -3,13 +3,14 @@
 //! A multi-step write such as `APPEND` has its keys to itself. Single-step writes such as `SET` share a key, and reads
 //! never wait. Commands sent to other nodes are not affected.
 //!
-//! Each key has its own lock, so that a key whose replicas do not respond delays no other key. Turns are granted in
-//! order of arrival. There are no deadlocks, because a command takes all its turns together, in ascending order.
+//! Each key has its own lock, and turns are granted in order of arrival. There are no deadlocks, because a command
+//! takes all its turns together, in ascending order.
 
 use std::boxed::Box;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use std::vec::Vec;
 
 use foldhash::fast::RandomState;
@@ -23,6 +24,9 @@ use crate::ring::strong::StrongPrefixes;
 
 /// The number of tables over which the locks are spread, so that threads rarely contend.
 const SHARDS: u64 = 64;
+/// How long a single-step write waits before it proceeds without a turn. In an outage, each command ahead of it may
+/// take a whole timeout, and the write would be applied long after its client has given up.
+const SHARED_WAIT: Duration = Duration::from_millis(500);
 
 /// Identifies the lock of a key. It is the key's hash; a collision merely makes a command wait unnecessarily.
 pub type Lane = u64;
@@ -128,6 +132,11 @@ impl Turns {
         taken
     }
 
+    /// Waits for a shared turn in each of the lanes. Returns no turns if that takes longer than [`SHARED_WAIT`].
+    pub async fn share(&self, lanes: BTreeSet<Lane>) -> Vec<Turn> {
+        tokio::time::timeout(SHARED_WAIT, self.take(lanes, Mode::Shared)).await.unwrap_or_default()
+    }
+
     /// Takes a shared turn in each of the lanes, unless it would have to wait for one.
     pub fn try_share(&self, lanes: impl Iterator<Item = Lane>) -> Option<Few<Turn, 1>> {
         let mut taken = Few::new();
@@ -175,6 +184,13 @@ mod tests {
             all.remove(0);
         }
         assert!(turns.0.iter().all(|shard| shard.locks().is_empty()));
+    }
+
+    #[tokio::test]
+    async fn a_single_step_write_does_not_wait_for_ever() {
+        let turns = Turns::default();
+        let _stuck = turns.enter(1, Exclusive, true);
+        assert_eq!([turns.share([1].into()).await.len(), turns.share([2].into()).await.len()], [0, 1]);
     }
 
     #[test]

@@ -78,14 +78,16 @@ fn first_leftover(
     })
 }
 
-/// Returns whether the clocks of all `replicas` are more than a minute ahead of another node's. Such a replica may
+/// Returns whether the clocks of all `replicas` are more than a minute ahead of the median. Such a replica may
 /// distrust its clock, and then deletes no expired keys.
 fn are_far_ahead(replicas: &[NodeId], world: &World) -> bool {
     let hosts = world.hosts().iter();
     let times =
         hosts.filter_map(|host| Some((host.node.as_ref()?.id(), host.clock.read(world.now()).wall.0)));
-    let earliest = times.clone().map(|(_, time)| time).min().unwrap_or_default();
-    times.filter(|(id, _)| replicas.contains(id)).all(|(_, time)| time - earliest > Duration::from_secs(60).0)
+    let mut all: Vec<u64> = times.clone().map(|(_, time)| time).collect();
+    all.sort_unstable();
+    let median = all[(all.len() - 1) / 2];
+    times.filter(|(id, _)| replicas.contains(id)).all(|(_, time)| time > median + Duration::from_secs(60).0)
 }
 
 fn is_sweepable(held: &Siblings) -> bool {
