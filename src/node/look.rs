@@ -193,6 +193,11 @@ impl<'a> Look<'a> {
         self.shared.identity.loss().is_none()
     }
 
+    /// Returns whether the log lacked the mark of a clean shutdown, and some replica has not been consulted since.
+    pub fn is_tail_uncertain(self) -> bool {
+        self.at.repair.merkle.is_tail_uncertain()
+    }
+
     /// Returns the random number that identifies this node's disk.
     pub fn birth(&self) -> u64 {
         self.shared.identity.birth

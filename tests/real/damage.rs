@@ -98,6 +98,24 @@ fn verify_does_not_vouch_for_the_end_of_a_truncated_log() {
 }
 
 #[test]
+fn a_node_warns_if_the_end_of_its_log_is_missing() {
+    let scratch = Scratch::new();
+    let mut node = stopped(&scratch, 1);
+    for cut in [0, 1] {
+        let log = file(&node.data(), "wal");
+        let whole = fs::read(&log).expect("a file");
+        let last = whole.iter().rposition(|&byte| byte != 0).expect("the log has content");
+        fs::write(&log, &whole[..[whole.len(), last][cut]]).expect("the file is writable");
+        node.start();
+        node.await_members(1);
+        assert!(node.terminate().success());
+        for text in ["does not end with a clean shutdown", "discarded its unreadable tail"] {
+            assert_eq!(node.log().matches(text).count(), cut, "{}", node.log());
+        }
+    }
+}
+
+#[test]
 fn a_node_that_has_not_joined_a_cluster_is_sound_without_a_layout() {
     let scratch = Scratch::new();
     let ports = free_ports(3);

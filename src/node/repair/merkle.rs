@@ -40,6 +40,10 @@ impl MerkleRepair {
         }
     }
 
+    pub fn is_tail_uncertain(&self) -> bool {
+        self.tail_compared.is_some()
+    }
+
     /// Starts a comparison with a randomly chosen replica.
     pub fn round(&mut self, replica: &Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };

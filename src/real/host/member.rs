@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::base::id::NodeId;
 use crate::node::Node;
+use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::outbox::Outbox;
 use crate::real::config::NodeConfig;
@@ -67,6 +68,14 @@ impl Member {
         })?;
         let sender = node.sender();
         info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");
+        if node.look().is_tail_uncertain() {
+            let tail =
+                if out.facts.contains(&Fact::TornTailCut) { "; discarded its unreadable tail" } else { "" };
+            warn!(
+                "the log does not end with a clean shutdown{tail}. This is normal after a crash or a restore. \
+                 Otherwise, acknowledged writes may be missing: check the disk, and bring all other replicas up"
+            );
+        }
         if let Some(address) = node.look().duplicates().asking() {
             info!("this node last ran at {address}: checking that it is no longer running there");
         }
