@@ -34,6 +34,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "On {{ $labels.instance }}, strong keys fail for lack of a majority in {{ $value }} of 16384 slots."
+      - alert: KvnodeMajorityDamaged
+        expr: kvnode_slots_majority_damaged > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "On {{ $labels.instance }}, keys in up to {{ $value }} slots fail because of damaged tables."
       - alert: KvnodeReplicasMissing
         expr: max(kvnode_slots_short) > 0
         for: 30m

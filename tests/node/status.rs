@@ -3,6 +3,7 @@
 use kvsim::base::id::{NodeId, Slot, Zone};
 use kvsim::base::limits::SLOTS;
 use kvsim::base::time::Duration;
+use kvsim::disk::{Disk, FileKind};
 use kvsim::member::gossip::Join;
 use kvsim::node::cluster::decision::{Decision, DecisionStep};
 use kvsim::node::cluster::plan::{Order, Orders};
@@ -122,7 +123,7 @@ fn the_metrics_count_the_slots_that_stand_ins_cannot_serve() {
         let missing = |slot| look.replicas_of(Slot(slot)).iter().filter(|node| node.0 <= dead).count();
         let [without_majority, unreadable] =
             [2, 3].map(|least| (0..SLOTS).filter(|&slot| missing(slot) >= least).count());
-        assert_eq!(Outage::of(look), Outage { unreadable, without_majority });
+        assert_eq!(Outage::of(look), Outage { unreadable, without_majority, majority_damaged: 0 });
         assert_eq!((without_majority > 0, unreadable > 0), (dead > 1, dead > 2));
     }
 }
@@ -142,7 +143,7 @@ fn the_metrics_count_on_neither_an_empty_replica_nor_one_behind_a_broken_link() 
         table.advance(Duration::from_secs(30));
         assert_eq!(
             Outage::of(table.nodes[&1].look()),
-            Outage { unreadable: 0, without_majority: SLOTS.into() }
+            Outage { unreadable: 0, without_majority: SLOTS.into(), majority_damaged: 0 }
         );
     }
 }
@@ -511,7 +512,7 @@ fn a_replica_without_a_vote_does_not_count_towards_the_majority_for_strong_keys(
     for node in [1, 3] {
         assert_eq!(
             Outage::of(table.nodes[&node].look()),
-            Outage { unreadable: 0, without_majority: SLOTS.into() }
+            Outage { unreadable: 0, without_majority: SLOTS.into(), majority_damaged: 0 }
         );
     }
     let (_, text) = status(&table);
@@ -546,4 +547,22 @@ fn a_removal_is_refused_if_too_few_replicas_would_remain_for_the_defaults() {
     table.crash(3);
     table.advance(A_WHILE);
     assert_eq!(remove(&table, Order::Leave), None);
+}
+
+#[test]
+fn the_metrics_count_the_slots_whose_majority_needs_a_damaged_replica() {
+    let mut table = Table::new(3);
+    table.fill(5, "v");
+    for (node, majority_damaged) in [(2, 0), (3, SLOTS.into())] {
+        let config = table.crash(node);
+        table.boot(config).expect("recovery writes a table");
+        let config = table.crash(node);
+        let disk = table.disks.get_mut(&node).expect("a disk");
+        for file in disk.list().expect("the disk works").into_iter().filter(|it| it.kind == FileKind::Table) {
+            disk.remove(file).expect("the file exists");
+        }
+        table.boot(config).expect("a node starts without its tables");
+        table.advance(Duration::from_secs(5));
+        assert_eq!(Outage::of(table.nodes[&1].look()), Outage { majority_damaged, ..Outage::default() });
+    }
 }

@@ -157,6 +157,11 @@ fn slots(out: &mut Metrics, report: &Report) {
         "The number of slots with too few live replicas that can vote on strong keys.",
         report.outage.without_majority,
     );
+    out.gauge(
+        "slots_majority_damaged",
+        "The number of slots whose majority depends on a replica with a damaged table.",
+        report.outage.majority_damaged,
+    );
 }
 
 /// Writes the metrics for the desired cluster size and the load behind it.

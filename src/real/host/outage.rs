@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::base::id::{NodeId, Slot};
+use crate::base::limits::Mask;
+use crate::member::gossip::TransferProgress;
 use crate::node::coordinate::route::Route;
 use crate::node::look::Look;
 use crate::ring::layout::Layout;
@@ -15,6 +17,9 @@ pub struct Outage {
     pub unreadable: usize,
     /// The number of slots without a majority of live voters. Their strong keys can be neither read nor changed.
     pub without_majority: usize,
+    /// The number of slots whose majority depends on a replica with a damaged table. Gossip does not say which keys the
+    /// damage affects, so anything from none to all of the keys in these slots may fail.
+    pub majority_damaged: usize,
 }
 
 impl Outage {
@@ -24,17 +29,22 @@ impl Outage {
         let nodes = placement.history().layouts().iter().flat_map(Layout::nodes);
         let answering: BTreeSet<NodeId> = nodes.filter(|&node| look.answers_reads(node)).collect();
         let abstaining = look.without_strong_vote();
+        let is_intact = |node| look.view().standing(node).transfer != Some(TransferProgress::DAMAGED);
         for run in placement.runs() {
             let slot = Slot(run.start);
             let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();
             let (live, all) = (replicas.mask(|node| answering.contains(&node)), [replicas.mask(|_| true)]);
-            let mut sets = placement.sets(slot).unwrap_or(&all).iter();
+            let sets = placement.sets(slot).unwrap_or(&all);
+            let is_minority =
+                |nodes: Mask| sets.iter().any(|set| 2 * (set & nodes).count_ones() <= set.count_ones());
             if live & replicas.mask(|node| !placement.gains(node, slot)) == 0 {
                 outage.unreadable += run.len();
             }
             let voters = live & replicas.mask(|node| !abstaining.contains(&node));
-            if sets.any(|set| 2 * (set & voters).count_ones() <= set.count_ones()) {
+            if is_minority(voters) {
                 outage.without_majority += run.len();
+            } else if is_minority(voters & replicas.mask(is_intact)) {
+                outage.majority_damaged += run.len();
             }
         }
         outage

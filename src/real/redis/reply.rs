@@ -192,6 +192,12 @@ pub fn error(outcome: &Outcome) -> String {
             format!("REJECTED {rejection}; limits.value_max in the node's configuration sets the limit")
         }
         Outcome::Rejected(Rejection::Overloaded) => format!("OVERLOADED {}", Rejection::Overloaded),
+        Outcome::Rejected(rejection @ Rejection::Timeout { answers, needed, .. }) if answers < needed => {
+            format!(
+                "REJECTED {rejection}; the other replicas may be slow or down, or have damaged data or full disks: see \
+             `kvnode cluster status`"
+            )
+        }
         Outcome::Rejected(rejection) => format!("REJECTED {rejection}"),
         Outcome::Unknown { acks, needed, unmet, write } => {
             let name = write.as_ref().map_or_else(String::new, |(dot, _)| format!(" {dot}"));
@@ -338,5 +344,17 @@ mod tests {
         let grave = reply(&Shape::Del, vec![unknown(0, None), rejected(Rejection::Stopping)]);
         let Value::Error(grave) = grave else { panic!("expected an error") };
         assert!(grave.starts_with("UNKNOWN"), "{grave}");
+    }
+
+    #[test]
+    fn too_few_replies_are_not_blamed_on_time_alone() {
+        let text = |answers| {
+            error(&Outcome::Rejected(Rejection::Timeout {
+                knob: crate::quorum::need::Knob::R,
+                answers,
+                needed: 2,
+            }))
+        };
+        assert!(text(1).contains("damaged data") && !text(2).contains("damaged data"));
     }
 }
