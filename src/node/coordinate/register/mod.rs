@@ -19,6 +19,7 @@
 pub mod change;
 pub mod hand;
 pub mod round;
+mod space;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -82,9 +83,14 @@ impl Registers {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         let knob = if request.command.is_write() { Knob::W } else { Knob::R };
-        let (usable, needed) = poll(&request.key, ctx)?.usable(|node| ctx.usable(node));
+        let poll = poll(&request.key, ctx)?;
+        let (usable, needed) = poll.usable(|node| ctx.usable(node));
         if usable < needed {
             return Err(Rejection::Unavailable { knob, usable, needed });
+        }
+        if space::is_lacking(&request, &poll, &mut replica.store, ctx) {
+            ctx.fact(Fact::DiskFull);
+            return Err(Rejection::DiskFull);
         }
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);

@@ -3,8 +3,11 @@ use crate::base::id::{ClientTag, RequestId, Zone};
 use crate::causal::dot::Write;
 use crate::causal::register::ACTOR;
 use crate::causal::types::edit::{Edit, Update};
+use crate::member::gossip::Standing;
+use crate::member::load::Load;
+use crate::node::replica::store::Previous;
 use crate::node::request::{Command, Expiry, Options};
-use crate::node::testing::Bench;
+use crate::node::testing::{self, Bench};
 use crate::quorum::register::RegisterAsk;
 use crate::ring::layout::Member;
 use crate::ring::placement::Placement;
@@ -431,4 +434,28 @@ fn a_proposer_waits_for_a_majority_of_the_new_replicas_too() {
     assert_eq!(proposer.bench.sent(), []);
     proposer.answer(op, 2, holds);
     proposer.proposed();
+}
+
+#[test]
+fn a_growing_value_is_rejected_unsent_if_no_majority_has_space() {
+    let put = |value: &str| Command::put(Bytes::from(value), None);
+    for (fill, command, is_rejected) in [
+        (100, put("longer"), true),
+        (99, put("longer"), false),
+        (100, put("new"), false),
+        (100, Command::Delete { context: None }, false),
+    ] {
+        let Proposer { mut bench, mut registers, key, id } = Proposer::new();
+        let (before, held) = (Previous::of(&Siblings::default()), testing::written("old"));
+        bench.replica.store.save(&key, before, &held, &mut bench.disk).expect("the disk has space");
+        bench.sync();
+        bench.replica.store.engine.note_free(Some(0));
+        bench.hear(NodeId(2), Standing { load: Load { busy: 0, fill }, ..Standing::default() });
+        let request = Request { key, command, options: Options::default(), id };
+        let asker = Asker::Client(ClientTag(1));
+        let begun =
+            bench.act(|replica, ctx| registers.begin(asker, request, &Consistency::default(), replica, ctx));
+        assert_eq!(begun.err(), is_rejected.then_some(Rejection::DiskFull));
+        assert_eq!(bench.sent().is_empty(), is_rejected);
+    }
 }

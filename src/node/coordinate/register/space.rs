@@ -1,0 +1,30 @@
+//! Rejects changes for which a majority has no disk space. Once a change has been proposed, its client could only be
+//! told, after the timeout, that the outcome is unknown.
+
+use crate::node::context::Context;
+use crate::node::replica::store::Store;
+use crate::node::request::{Alteration, Command, Request};
+use crate::quorum::register::Poll;
+
+/// Returns whether this node has no space for `request`, and the other replicas with space are too few for a majority.
+/// Deletes are always attempted, because gossip does not tell a full disk from one that still stores them.
+pub fn is_lacking(request: &Request, poll: &Poll, store: &mut Store, ctx: &mut Context) -> bool {
+    let is_full = store.engine.is_full();
+    if !is_full && !store.engine.is_short_of_space() {
+        return false;
+    }
+    let (with_space, needed) =
+        poll.usable(|node| node != ctx.me() && ctx.usable(node) && ctx.view.standing(node).load.fill < 100);
+    if with_space >= needed {
+        return false;
+    }
+    // A disk that is almost full still accepts a value that does not grow, such as a renewed lock.
+    match &request.command {
+        Command::Put { value, .. } | Command::Alter(Alteration::Swap { value: Some(value), .. }) => {
+            is_full || store.load(&request.key, ctx.disk).is_ok_and(|held| held.value_bytes() < value.len())
+        }
+        Command::Alter(Alteration::Append(_)) => true,
+        Command::Edit { .. } => is_full && !request.command.adds_no_data(),
+        Command::Get { .. } | Command::Delete { .. } | Command::Alter(Alteration::Swap { .. }) => false,
+    }
+}
