@@ -1,6 +1,10 @@
 //! The process's open-file limit.
 
+use std::format;
 use std::io;
+use std::path::Path;
+use std::string::String;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::io::Errno;
@@ -66,12 +70,14 @@ pub static CAUSES: Causes = Causes::new();
 #[derive(Debug)]
 pub struct Causes {
     shortage: AtomicBool,
+    /// The message for the first path to which access was denied.
+    denial: OnceLock<String>,
     other: AtomicBool,
 }
 
 impl Causes {
     const fn new() -> Causes {
-        Causes { shortage: AtomicBool::new(false), other: AtomicBool::new(false) }
+        Causes { shortage: AtomicBool::new(false), denial: OnceLock::new(), other: AtomicBool::new(false) }
     }
 
     /// Records `error`. Logs the first shortage, because the node keeps running if only reads fail.
@@ -81,6 +87,24 @@ impl Causes {
         } else if !self.shortage.swap(true, Ordering::Relaxed) {
             warn!("cannot open a data file: {SHORTAGE}");
         }
+    }
+
+    /// Records that access to `path` was denied. Logs the first denial, because the node may keep running.
+    pub fn note_denial(&self, path: &Path) {
+        self.denial.get_or_init(|| {
+            let text = format!(
+                "permission denied for {}. This is not a disk failure: let this user read and write the data \
+                 directory and every file in it (`chown`, `chmod`), and restart the node with the same directory",
+                path.display()
+            );
+            warn!("{text}");
+            text
+        });
+    }
+
+    /// Returns the message for a missing permission, unless the disk has failed too.
+    pub fn denial(&self) -> Option<&str> {
+        self.denial.get().filter(|_| !self.other.load(Ordering::Relaxed)).map(String::as_str)
     }
 
     /// Returns whether a lack of descriptors explains all the errors so far.
@@ -113,5 +137,14 @@ mod tests {
         assert_eq!(share(65_536, 1_024, 2), Allowed { clients: 1_024, peers: MEMBERS_MAX });
         assert_eq!(share(4_096, 1_024, 1), Allowed { clients: 1_024, peers: 2_304 });
         assert_eq!(share(1_024, 1_024, 1), Allowed { clients: 256, peers: 256 });
+    }
+
+    #[test]
+    fn a_denial_names_its_path_and_does_not_hide_a_failed_disk() {
+        let causes = Causes::new();
+        causes.note_denial(Path::new("data/current"));
+        assert!(causes.denial().is_some_and(|text| text.starts_with("permission denied for data/current.")));
+        causes.note(&Errno::IO.into());
+        assert_eq!(causes.denial(), None);
     }
 }

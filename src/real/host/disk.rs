@@ -23,6 +23,7 @@ use std::vec::Vec;
 use crate::base::checksum::fill_with_noise;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::close::Closer;
+use crate::real::host::descriptors::CAUSES;
 use crate::real::host::disk::ahead::ReadAhead;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 
@@ -127,7 +128,7 @@ impl Folder {
                 }
                 _ => Err(error),
             });
-            let file = file.map_err(disk_error)?;
+            let file = file.map_err(|error| error_at(&self.path(name), error))?;
             let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
             // Another thread may have opened, renamed or removed the file in the meantime.
             let table = lock(&self.open);
@@ -157,6 +158,15 @@ impl Folder {
             open.trim();
         }
     }
+}
+
+/// Converts the error of an operation that needs a permission for `path`.
+fn error_at(path: &Path, error: io::Error) -> DiskError {
+    if error.kind() != ErrorKind::PermissionDenied {
+        return disk_error(error);
+    }
+    CAUSES.note_denial(path);
+    DiskError::Io
 }
 
 impl Disk for RealDisk {
@@ -211,7 +221,8 @@ impl Disk for RealDisk {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
-        fs::rename(self.folder.path(from), self.folder.path(to)).map_err(disk_error)?;
+        fs::rename(self.folder.path(from), self.folder.path(to))
+            .map_err(|error| error_at(&self.folder.path(to), error))?;
         let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
         let replaced = table.remove(&to);
@@ -226,7 +237,9 @@ impl Disk for RealDisk {
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
         // The file is opened first, because unlinking a closed file would free its blocks on this thread.
         let open = self.folder.file(file, false).ok();
-        match fs::remove_file(self.folder.path(file)).map_err(disk_error) {
+        match fs::remove_file(self.folder.path(file))
+            .map_err(|error| error_at(&self.folder.path(file), error))
+        {
             // A file that another program has deleted takes up space until it is closed.
             Err(DiskError::NotFound) if open.is_some() => {}
             removed => removed?,
@@ -243,7 +256,7 @@ impl Disk for RealDisk {
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.folder.path).map_err(disk_error)? {
+        for entry in fs::read_dir(&self.folder.path).map_err(|error| error_at(&self.folder.path, error))? {
             let name = entry.map_err(disk_error)?.file_name();
             files.extend(name.to_str().and_then(FileName::parse));
         }
@@ -255,9 +268,9 @@ impl Disk for RealDisk {
         match target {
             SyncTarget::File(file) => self.folder.file(file, false)?.sync(self.syncs),
             SyncTarget::Directory if !self.syncs => Ok(()),
-            SyncTarget::Directory => {
-                File::open(&self.folder.path).and_then(|folder| folder.sync_all()).map_err(disk_error)
-            }
+            SyncTarget::Directory => File::open(&self.folder.path)
+                .and_then(|folder| folder.sync_all())
+                .map_err(|error| error_at(&self.folder.path, error)),
         }
     }
 }

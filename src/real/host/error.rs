@@ -38,11 +38,13 @@ impl ServeError {
         matches!(self, ServeError::Ended(Ended::Halted(Halt::Duplicate | Halt::Superseded)))
     }
 
-    /// Returns whether the node lacked a descriptor for a data file. The usual advice would then have the operator
-    /// replace an intact directory.
-    fn is_shortage(&self) -> bool {
+    /// Returns the message for a node that lacked a descriptor or a permission for a data file. The usual advice would
+    /// have the operator replace an intact directory.
+    fn harmless_cause(&self) -> Option<&'static str> {
         match self {
-            ServeError::Folder(FolderError::Io { error, .. }) => descriptors::is_shortage(error),
+            ServeError::Folder(FolderError::Io { error, .. }) => {
+                descriptors::is_shortage(error).then_some(SHORTAGE)
+            }
             ServeError::Ended(Ended::Halted(Halt::Storage(DiskError::Io)))
             | ServeError::Open {
                 error:
@@ -50,16 +52,18 @@ impl ServeError {
                     | OpenError::Storage(storage::OpenError::Disk(DiskError::Io))
                     | OpenError::Scan(_),
                 ..
-            } => CAUSES.is_only_shortage(),
-            _ => false,
+            } => CAUSES.is_only_shortage().then_some(SHORTAGE).or(CAUSES.denial()),
+            _ => None,
         }
     }
 }
 
 impl fmt::Display for ServeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(cause) = self.harmless_cause() {
+            return f.write_str(cause);
+        }
         match self {
-            _ if self.is_shortage() => f.write_str(SHORTAGE),
             ServeError::Listen(error) => error.fmt(f),
             ServeError::Folder(error) => error.fmt(f),
             ServeError::Clock => f.write_str(clock::UNSET),
