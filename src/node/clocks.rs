@@ -92,6 +92,9 @@ pub struct PeerClocks {
     voted: Now,
     /// When a vote last noticed a jump. The reply to an earlier question may have waited through a suspension.
     steady_since: Instant,
+    /// The last round in which the clock seemed right. Older replies cannot start a correction, because their senders
+    /// may since have been stopped or have had their clocks set.
+    trusted: Instant,
 }
 
 impl PeerClocks {
@@ -107,7 +110,12 @@ impl PeerClocks {
         self.lead = Duration(now.wall.0).as_millis() as i64 - Duration(median.0).as_millis() as i64;
         let is_wrong = median.0.abs_diff(now.wall.0) > config.clock_skew_max.0;
         self.wrong_for = if is_wrong { self.wrong_for + 1 } else { 0 };
+        self.trusted = if is_wrong { self.trusted } else { now.mono };
+        let has_just_jumped = now.mono.since(self.steady_since)
+            < config.gossip_every.saturating_mul(CONFIRMED_AFTER)
+            && self.replies.iter().any(|reply| reply.asked < self.steady_since);
         let is_due = is_wrong
+            || has_just_jumped
             || !self.has_enough(view)
             || !self.replies.back().is_some_and(|reply| is_within(ASK_EVERY, reply));
         is_due.then(|| TimeQuestion {
@@ -149,13 +157,13 @@ impl PeerClocks {
         let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= skew;
         // With a single threshold, an error close to it would switch the correction on and off.
         let ignored = if current.is_some() { skew / 2 } else { skew };
-        let dissent =
-            self.replies.iter().filter(|reply| reply.asked >= self.steady_since).filter_map(|reply| {
-                let correction =
-                    ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
-                let time = correction.apply(now).filter(|time| time.0.abs_diff(now.wall.0) > ignored)?;
-                Some((reply.arrived.mono.since(reply.asked), time))
-            });
+        let since = if current.is_some() { self.steady_since } else { self.steady_since.max(self.trusted) };
+        let dissent = self.replies.iter().filter(|reply| reply.asked >= since).filter_map(|reply| {
+            let correction =
+                ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
+            let time = correction.apply(now).filter(|time| time.0.abs_diff(now.wall.0) > ignored)?;
+            Some((reply.arrived.mono.since(reply.asked), time))
+        });
         let has_majority = |time| {
             let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
             // The peers that still reply can uphold a correction while the others are down.
@@ -295,6 +303,17 @@ mod tests {
     }
 
     #[test]
+    fn an_old_reply_cannot_start_a_correction() {
+        let (mut clocks, bench) = (told(&[900, 500], 1), Bench::new(3));
+        clocks.round(&bench.view, &bench.shared.config, at(12, 500));
+        let question = TimeQuestion { run: Generation::nth(1), asked: Duration::from_secs(12) };
+        for (node, time) in [(3, 500), (2, 900)] {
+            clocks.hear(NodeId(node), question, at(0, 900).wall, &bench.view, at(12, 500));
+            assert_eq!(voted(&mut clocks, at(12, 500)), time);
+        }
+    }
+
+    #[test]
     fn a_peer_is_ahead_only_if_it_leads_the_median() {
         let config = Bench::new(3).shared.config;
         let is_ahead = |times: [u64; 2]| told(&times, 1).is_peer_ahead(NodeId(2), &config, at(12, 500));
@@ -305,13 +324,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_asks_in_every_round_while_its_clock_is_wrong_and_rarely_otherwise() {
+    fn a_node_asks_in_every_round_while_its_clock_is_wrong_or_has_just_jumped_and_rarely_otherwise() {
         let config = Config { gossip_every: Duration::from_secs(1), ..Bench::new(3).shared.config };
         let (mut clocks, view) = (told(&[500, 500], 1), Bench::new(3).view);
         let mut round = |now| (clocks.round(&view, &config, now).is_some(), clocks.error_millis());
         assert!((1..CONFIRMED_AFTER).all(|_| round(at(12, 400)) == (true, 0)));
         let rounds = [at(12, 400), at(12, 499), at(43, 531), at(44, 532)].map(&mut round);
-        assert_eq!(rounds, [(true, -100_000), (false, 0), (false, 0), (true, 0)]);
+        assert_eq!(rounds, [(true, -100_000), (true, 0), (false, 0), (true, 0)]);
         round(at(12 + REPLY_LASTS, 0));
         assert!(clocks.replies.is_empty());
     }

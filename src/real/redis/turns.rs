@@ -3,8 +3,8 @@
 //! A multi-step write such as `APPEND` has its keys to itself. Single-step writes such as `SET` share a key, and reads
 //! never wait. Commands sent to other nodes are not affected.
 //!
-//! Each key has its own lock, and turns are granted in order of arrival. There are no deadlocks, because a command
-//! takes all its turns together, in ascending order.
+//! Each key has its own lock. The two modes alternate, so a `SET` waits for one `APPEND`, however many are queued.
+//! There are no deadlocks, because a command takes all its turns together, in ascending order.
 
 use std::boxed::Box;
 use std::collections::hash_map::Entry;
@@ -24,8 +24,8 @@ use crate::ring::strong::StrongPrefixes;
 
 /// The number of tables over which the locks are spread, so that threads rarely contend.
 const SHARDS: u64 = 64;
-/// How long a single-step write waits before it proceeds without a turn. In an outage, each command ahead of it may
-/// take a whole timeout, and the write would be applied long after its client has given up.
+/// How long a single-step write waits before it proceeds without a turn. In an outage, the holder may take many
+/// timeouts, and the write would be applied long after its client has given up.
 const SHARED_WAIT: Duration = Duration::from_millis(500);
 
 /// Identifies the lock of a key. It is the key's hash; a collision merely makes a command wait unnecessarily.
@@ -42,22 +42,28 @@ pub enum Mode {
 struct Lock {
     holders: usize,
     mode: Mode,
-    waiting: VecDeque<(Mode, Sender<()>)>,
+    /// The commands that wait for a turn of each mode.
+    shared: Vec<Sender<()>>,
+    exclusive: VecDeque<Sender<()>>,
 }
 
 impl Lock {
     fn admits(&self, mode: Mode) -> bool {
-        self.holders == 0 || (self.mode, mode) == (Mode::Shared, Mode::Shared)
+        self.holders == 0 || (self.mode, mode) == (Mode::Shared, Mode::Shared) && self.exclusive.is_empty()
     }
 
     fn release(&mut self) {
         self.holders -= 1;
-        while self.waiting.front().is_some_and(|&(mode, _)| self.admits(mode))
-            && let Some((mode, grant)) = self.waiting.pop_front()
-        {
-            if grant.send(()).is_ok() {
-                (self.holders, self.mode) = (self.holders + 1, mode);
-            }
+        while self.holders == 0 && !(self.shared.is_empty() && self.exclusive.is_empty()) {
+            (self.mode, self.holders) = match self.mode {
+                Mode::Exclusive => {
+                    (Mode::Shared, self.shared.drain(..).filter_map(|it| it.send(()).ok()).count())
+                }
+                Mode::Shared => {
+                    let is_granted = self.exclusive.pop_front().is_some_and(|it| it.send(()).is_ok());
+                    (Mode::Exclusive, usize::from(is_granted))
+                }
+            };
         }
     }
 }
@@ -150,13 +156,21 @@ impl Turns {
     fn enter(&self, lane: Lane, mode: Mode, may_wait: bool) -> Option<Turn> {
         let shard = &self.0[(lane % SHARDS) as usize];
         let mut locks = shard.locks();
-        let lock = locks.entry(lane).or_insert_with(|| Lock { holders: 0, mode, waiting: VecDeque::new() });
-        let grant = if lock.waiting.is_empty() && lock.admits(mode) {
+        let lock = locks.entry(lane).or_insert_with(|| Lock {
+            holders: 0,
+            mode,
+            shared: Vec::new(),
+            exclusive: VecDeque::new(),
+        });
+        let grant = if lock.admits(mode) {
             lock.holders += 1;
             None
         } else {
             let (sender, receiver) = may_wait.then(channel)?;
-            lock.waiting.push_back((mode, sender));
+            match mode {
+                Mode::Shared => lock.shared.push(sender),
+                Mode::Exclusive => lock.exclusive.push_back(sender),
+            }
             Some(receiver)
         };
         Some(Turn { shard: shard.clone(), lane, grant })
@@ -173,13 +187,15 @@ mod tests {
     }
 
     #[test]
-    fn turns_are_granted_per_key_in_order_of_arrival() {
+    fn shared_and_exclusive_turns_alternate() {
         let turns = Turns::default();
         let modes = [Shared, Shared, Exclusive, Exclusive, Shared, Shared];
         let mut all: Vec<Turn> = modes.into_iter().filter_map(|mode| turns.enter(1, mode, true)).collect();
         assert!(turns.try_share([2, 1].into_iter()).is_none());
         assert!(turns.try_share([1 + SHARDS].into_iter()).is_some());
-        for granted in [2, 1, 1, 1, 2, 1] {
+        // The second exclusive turn comes last.
+        all[3..].rotate_left(1);
+        for granted in [2, 1, 1, 2, 1, 1] {
             assert_eq!(all.iter().rposition(is_granted), Some(granted - 1));
             all.remove(0);
         }
