@@ -329,7 +329,7 @@ mod tests {
         let (mut clocks, view) = (told(&[500, 500], 1), Bench::new(3).view);
         let mut round = |now| (clocks.round(&view, &config, now).is_some(), clocks.error_millis());
         assert!((1..CONFIRMED_AFTER).all(|_| round(at(12, 400)) == (true, 0)));
-        let rounds = [at(12, 400), at(12, 499), at(43, 531), at(44, 532)].map(&mut round);
+        let rounds = [at(12, 400), at(12, 499), at(43, 530), at(44, 531)].map(&mut round);
         assert_eq!(rounds, [(true, -100_000), (true, 0), (false, 0), (true, 0)]);
         round(at(12 + REPLY_LASTS, 0));
         assert!(clocks.replies.is_empty());
