@@ -41,6 +41,12 @@ pub struct TimeQuestion {
     asked: Duration,
 }
 
+impl TimeQuestion {
+    pub fn new(view: &ClusterView, now: Now) -> TimeQuestion {
+        TimeQuestion { run: view.own_news().card.generation, asked: now.mono.since(Instant::ZERO) }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Hash)]
 struct TimeReply {
     from: NodeId,
@@ -75,7 +81,11 @@ impl ClockCorrection {
 }
 
 fn has_jumped(before: Now, now: Now) -> bool {
-    before.wall.0.saturating_add(now.mono.since(before.mono).0).abs_diff(now.wall.0) > JUMP.0
+    without_jump(before, now).0.abs_diff(now.wall.0) > JUMP.0
+}
+
+fn without_jump(before: Now, now: Now) -> WallTime {
+    WallTime(before.wall.0.saturating_add(now.mono.since(before.mono).0))
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -92,14 +102,20 @@ pub struct PeerClocks {
     voted: Now,
     /// When a vote last noticed a jump. The reply to an earlier question may have waited through a suspension.
     steady_since: Instant,
+    /// The time that this node used just before that jump.
+    before_jump: Option<Now>,
     /// The last round in which the clock seemed right. Older replies cannot start a correction, because their senders
     /// may since have been stopped or have had their clocks set.
     trusted: Instant,
 }
 
 impl PeerClocks {
-    /// Starts a gossip round. Returns the question for this round's partners, if one is due.
-    pub fn round(&mut self, view: &ClusterView, config: &Config, now: Now) -> Option<TimeQuestion> {
+    pub fn new(now: Now) -> PeerClocks {
+        PeerClocks { voted: now, ..PeerClocks::default() }
+    }
+
+    /// Starts a gossip round. Returns whether to ask this round's partners for the time.
+    pub fn round(&mut self, view: &ClusterView, config: &Config, now: Now) -> bool {
         let is_within = |rounds, reply: &TimeReply| {
             now.mono.since(reply.arrived.mono) < config.gossip_every.saturating_mul(rounds)
         };
@@ -111,17 +127,41 @@ impl PeerClocks {
         let is_wrong = median.0.abs_diff(now.wall.0) > config.clock_skew_max.0;
         self.wrong_for = if is_wrong { self.wrong_for + 1 } else { 0 };
         self.trusted = if is_wrong { self.trusted } else { now.mono };
-        let has_just_jumped = now.mono.since(self.steady_since)
-            < config.gossip_every.saturating_mul(CONFIRMED_AFTER)
-            && self.replies.iter().any(|reply| reply.asked < self.steady_since);
-        let is_due = is_wrong
-            || has_just_jumped
+        if now.mono.since(self.steady_since) >= config.gossip_every.saturating_mul(CONFIRMED_AFTER) {
+            self.before_jump = None;
+        }
+        is_wrong
+            || self.before_jump.is_some() && self.steady_replies().count() < self.replies.len()
             || !self.has_enough(view)
-            || !self.replies.back().is_some_and(|reply| is_within(ASK_EVERY, reply));
-        is_due.then(|| TimeQuestion {
-            run: view.own_news().card.generation,
-            asked: now.mono.since(Instant::ZERO),
-        })
+            || !self.replies.back().is_some_and(|reply| is_within(ASK_EVERY, reply))
+    }
+
+    /// Returns whether the first comparison is incomplete and lacks a reply from `peer`.
+    pub fn awaits(&self, peer: NodeId, view: &ClusterView) -> bool {
+        !self.has_enough(view) && self.replies.iter().all(|reply| reply.from != peer)
+    }
+
+    /// Returns the peers to ask again if the clock has jumped since the last vote.
+    pub fn note_jump(&mut self, view: &ClusterView, config: &Config, now: Now) -> Vec<NodeId> {
+        if !has_jumped(self.voted, now) {
+            return Vec::new();
+        }
+        self.vote(view, config, now);
+        self.replies.iter().map(|reply| reply.from).collect()
+    }
+
+    /// Returns the replies to the questions that this node has asked since its clock last jumped.
+    fn steady_replies(&self) -> impl Iterator<Item = &TimeReply> {
+        self.replies.iter().filter(|reply| reply.asked >= self.steady_since)
+    }
+
+    /// Returns the latest time that both this node and another machine have reached, allowing for `clock_skew_max`.
+    /// Returns `None` if no machine has replied since the node started or its clock jumped.
+    pub fn confirmed(&self, config: &Config, now: Now) -> Option<WallTime> {
+        let own = self.corrected(now);
+        let other = self.steady_replies().map(|reply| reply.closest(own)).max()?;
+        let time = own.wall.min(WallTime(other.0.saturating_add(config.clock_skew_max.0)));
+        (!has_jumped(self.voted, now)).then_some(time)
     }
 
     /// Records a reply, unless it was meant for another run than this node's present one.
@@ -149,15 +189,19 @@ impl PeerClocks {
 
     /// Adopts the time of the peers if a majority of machines agree with each other, but not with this one.
     pub fn vote(&mut self, view: &ClusterView, config: &Config, now: Now) {
-        if has_jumped(core::mem::replace(&mut self.voted, now), now) {
-            self.steady_since = now.mono;
+        let before = core::mem::replace(&mut self.voted, now);
+        if has_jumped(before, now) {
+            (self.steady_since, self.before_jump) = (now.mono, Some(self.corrected(before)));
         }
         let current = self.correction.and_then(|it| it.apply(now));
+        // The monotonic clock tells what time it would be without the jump.
+        let established = current.or(self.before_jump.map(|before| without_jump(before, now)));
         let skew = config.clock_skew_max.0;
         let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= skew;
         // With a single threshold, an error close to it would switch the correction on and off.
         let ignored = if current.is_some() { skew / 2 } else { skew };
-        let since = if current.is_some() { self.steady_since } else { self.steady_since.max(self.trusted) };
+        let since =
+            if established.is_some() { self.steady_since } else { self.steady_since.max(self.trusted) };
         let dissent = self.replies.iter().filter(|reply| reply.asked >= since).filter_map(|reply| {
             let correction =
                 ClockCorrection { measured: reply.arrived, agreed: reply.closest(reply.arrived) };
@@ -166,8 +210,8 @@ impl PeerClocks {
         });
         let has_majority = |time| {
             let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
-            // The peers that still reply can uphold a correction while the others are down.
-            current.is_some_and(|current| agree(time, current)) && 2 * votes > self.replies.len()
+            // The peers that still reply can uphold the established time while the others are down.
+            established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
                 || votes >= votes_needed(view, config)
         };
         // The shortest round trip gives the most precise time.
@@ -256,8 +300,7 @@ mod tests {
     /// Returns the state after the peers have reported `times`, with a round trip from second 10 to second 12.
     fn told(times: &[u64], asker: u32) -> PeerClocks {
         let question = TimeQuestion { run: Generation::nth(asker), asked: Duration::from_secs(10) };
-        let (mut clocks, view) =
-            (PeerClocks { voted: at(10, 498), ..Default::default() }, Bench::new(3).view);
+        let (mut clocks, view) = (PeerClocks::new(at(10, 498)), Bench::new(3).view);
         for (node, &time) in (2..).zip(times) {
             clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(12, 500));
         }
@@ -303,6 +346,28 @@ mod tests {
     }
 
     #[test]
+    fn one_peer_can_undo_a_jump_but_cannot_impose_another_time() {
+        let bench = Bench::new(3);
+        let question = TimeQuestion::new(&bench.view, at(13, 100));
+        for (reply, time) in [(501, 501), (900, 100)] {
+            let mut clocks = told(&[500, 500], 1);
+            let mut asked = || clocks.note_jump(&bench.view, &bench.shared.config, at(13, 100)).len();
+            assert_eq!([asked(), asked()], [2, 0]);
+            clocks.hear(NodeId(2), question, at(0, reply).wall, &bench.view, at(13, 100));
+            assert_eq!(voted(&mut clocks, at(13, 100)), time);
+        }
+    }
+
+    #[test]
+    fn a_time_is_confirmed_once_a_second_machine_has_reached_it() {
+        let config = Config { clock_skew_max: Duration::from_secs(3), ..Bench::new(3).shared.config };
+        let confirmed = |times: &[u64], now| told(times, 1).confirmed(&config, now).map(|it| it.0 / SECOND);
+        let times = [&[][..], &[100], &[100, 496], &[900]].map(|times| confirmed(times, at(12, 500)));
+        assert_eq!(times, [None, Some(105), Some(500), Some(500)]);
+        assert_eq!(confirmed(&[500], at(12, 900)), None, "the clock has jumped");
+    }
+
+    #[test]
     fn an_old_reply_cannot_start_a_correction() {
         let (mut clocks, bench) = (told(&[900, 500], 1), Bench::new(3));
         clocks.round(&bench.view, &bench.shared.config, at(12, 500));
@@ -327,7 +392,7 @@ mod tests {
     fn a_node_asks_in_every_round_while_its_clock_is_wrong_or_has_just_jumped_and_rarely_otherwise() {
         let config = Config { gossip_every: Duration::from_secs(1), ..Bench::new(3).shared.config };
         let (mut clocks, view) = (told(&[500, 500], 1), Bench::new(3).view);
-        let mut round = |now| (clocks.round(&view, &config, now).is_some(), clocks.error_millis());
+        let mut round = |now| (clocks.round(&view, &config, now), clocks.error_millis());
         assert!((1..CONFIRMED_AFTER).all(|_| round(at(12, 400)) == (true, 0)));
         let rounds = [at(12, 400), at(12, 499), at(43, 530), at(44, 531)].map(&mut round);
         assert_eq!(rounds, [(true, -100_000), (true, 0), (false, 0), (true, 0)]);

@@ -286,13 +286,26 @@ impl Context<'_> {
 
     /// Asks this round's gossip `partners` for the time if a comparison is due.
     fn compare_clocks(&mut self, partners: &[NodeId]) {
-        let Some(question) = self.clocks.round(self.view, self.config, self.uncorrected) else {
-            return;
-        };
-        self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
-        for &node in partners.iter().filter(|&&node| can_tell_time(node, self.view, self.config)) {
-            self.send(node, Message::TimeWanted(question));
+        if self.clocks.round(self.view, self.config, self.uncorrected) {
+            self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
+            self.ask_for_time(partners);
         }
+    }
+
+    /// Compares clocks at once after a jump, because requests use the new time until the peers have replied.
+    pub fn watch_clock(&mut self) {
+        let peers = self.clocks.note_jump(self.view, self.config, self.uncorrected);
+        self.ask_for_time(&peers);
+    }
+
+    /// Asks those of `nodes` that can tell the time. Returns whether there are any.
+    pub fn ask_for_time(&mut self, nodes: &[NodeId]) -> bool {
+        let mut has_asked = false;
+        for &node in nodes.iter().filter(|&&node| can_tell_time(node, self.view, self.config)) {
+            self.send(node, Message::TimeWanted(TimeQuestion::new(self.view, self.uncorrected)));
+            has_asked = true;
+        }
+        has_asked
     }
 
     pub fn tell_time(&mut self, to: NodeId, question: TimeQuestion) {

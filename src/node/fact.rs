@@ -284,6 +284,8 @@ facts! {
     ClockJumped = "clock_jumped",
     /// A node's wall clock has differed from those of most of its peers by more than `clock_skew_max` for a while.
     ClockWrong = "clock_wrong",
+    /// A strong key seemed to have expired just after a start or a clock jump, so the node first asked for the time.
+    ExpiryQuestioned = "expiry_questioned",
     /// A replica received data that it already had.
     DataKnown = "data_known",
     /// A hint was dropped or rejected because the node's hints had reached their total size limit.

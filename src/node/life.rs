@@ -114,6 +114,9 @@ pub fn on_gossip(
         at.replica.numbering.look_around(ctx);
         at.repair.rebuild.round(&mut at.replica, ctx);
     }
+    if shared.clocks.awaits(from, cluster.view()) {
+        shared.context(cluster.view(), cluster.placement(), env).ask_for_time(&[from]);
+    }
     Ok(())
 }
 

@@ -324,6 +324,9 @@ impl Mechanisms {
         self.replica.request_jobs(ctx);
         self.replica.note_events(ctx);
         ctx.meter.note_disk(self.replica.store.engine.is_writing_tables(), ctx.now.mono);
+        if !self.duplicates.is_asking() {
+            ctx.watch_clock();
+        }
         Ok(())
     }
 

@@ -98,7 +98,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         meter: LoadMeter::default(),
         responses: Responses::default(),
         arrivals: Arrivals::default(),
-        clocks: PeerClocks::default(),
+        clocks: PeerClocks::new(env.now),
         own: VecDeque::new(),
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);

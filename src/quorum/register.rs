@@ -193,6 +193,11 @@ impl Poll {
         self.replicas.nodes().iter().copied().filter(|&node| self.replicas.bit(node) & replied == 0).collect()
     }
 
+    /// Returns the replicas that have replied.
+    pub fn heard(&self) -> PerReplica<NodeId> {
+        self.replicas.nodes().iter().copied().filter(|node| !self.waits_for().contains(node)).collect()
+    }
+
     /// Returns the state that a majority has accepted under the same ballot.
     pub fn agreed(&self) -> Option<Arc<Siblings>> {
         self.majority().map(|(state, _)| self.with_highest_floor(state))

@@ -87,7 +87,8 @@ fn numbers(nodes: &[NodeId]) -> Value {
 pub fn key(world: &World, key: &Bytes) -> Value {
     let reads: Vec<_> = world.hosts().iter().map(|host| (host, watched::copy(host, key))).collect();
     let on = |(host, read): &(&Host, Option<Result<Siblings, Rejection>>)| {
-        let now = host.clock.read(world.now()).wall;
+        let now = host.clock.read(world.now());
+        let now = host.node.as_ref().map_or(now.wall, |node| node.wall(now));
         let exists = read.iter().flatten().next().map(|held| held.exists(now));
         json!({ "node": host.id().0, "copy": copy(read.clone()), "exists": exists, "hints": hints(host, key) })
     };

@@ -125,7 +125,8 @@ fn versioning(world: &World, host: &Host, key: &Bytes) -> Option<String> {
     let (node, held) = (host.node.as_ref()?, watched::copy(host, key)?.ok()?);
     let mut text = format!("clock {}, floor {}", held.clock(), node.floor());
     text.extend(held.ballot().map(|ballot| format!(", round {} by {}", ballot.round, ballot.node)));
-    text.extend(held.has_expired_data(host.clock.read(world.now()).wall).then_some(", expired on this node"));
+    let now = node.wall(host.clock.read(world.now()));
+    text.extend(held.has_expired_data(now).then_some(", expired on this node"));
     (!held.is_empty() || node.replicas(key).contains(&host.id())).then_some(text)
 }
 

@@ -7,6 +7,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
+use crate::base::time::{Now, WallTime};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::SweepProgress;
@@ -213,6 +214,11 @@ pub trait Inspect {
     fn accepts(&self, orders: &Orders) -> bool {
         let Some(Ok(next)) = self.node().look().after_orders(orders) else { return false };
         self.is_member() && self.force().is_none() && orders.unmet(&next).is_none()
+    }
+
+    /// Returns the time by which this node judges expiry when its machine's clocks show `now`.
+    fn wall(&self, now: Now) -> WallTime {
+        self.node().look().clocks().corrected(now).wall
     }
 
     /// Returns this node's floor: every replica is known to have all writes from every series below the floor.

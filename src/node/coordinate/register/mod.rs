@@ -121,6 +121,9 @@ impl Registers {
         if let Some(round) = self.rounds.get_mut(key) {
             round.ballot = ballot;
         }
+        if change::is_expiry_unconfirmed(&state, ctx) {
+            return self.ask(key, RoundPhase::Look, ctx);
+        }
         match self.apply(key, &state, replica, ctx) {
             Some(next) => self.propose(key, &state, next, ctx),
             // The cached state may be stale, so it cannot prove that a request's precondition has failed.
@@ -178,7 +181,7 @@ impl Registers {
         ctx: &mut Context,
     ) -> Option<Siblings> {
         let round = self.rounds.get_mut(key)?;
-        round.deletes_expired = change::has_expired(base, ctx.now.wall);
+        round.deletes_expired = change::has_expired(base, ctx);
         let mut state = base.clone();
         round.outcomes.clear();
         for &op in &round.tasks {
@@ -281,7 +284,7 @@ impl Registers {
                 self.looked(key, &state.clone(), replica, ctx);
             }
             RoundPhase::Promise => {
-                if let Some(newest) = round.poll.newest() {
+                if let Some(newest) = round.poll.newest().filter(|it| !self.waits_for_time(key, it, ctx)) {
                     self.promised(key, &newest, replica, ctx);
                 }
             }
@@ -294,8 +297,19 @@ impl Registers {
         }
     }
 
+    /// Returns whether the round has to wait for a replica's time. [`Registers::hurry`] resumes it.
+    fn waits_for_time(&self, key: &Bytes, state: &Siblings, ctx: &mut Context) -> bool {
+        let waits = change::is_expiry_unconfirmed(state, ctx)
+            && self.rounds.get(key).is_some_and(|round| ctx.ask_for_time(&round.poll.heard()));
+        ctx.out.facts.extend(waits.then_some(Fact::ExpiryQuestioned));
+        waits
+    }
+
     /// Completes a round if its tasks do not change the chosen `state`. Otherwise, goes on to propose a new state.
     fn looked(&mut self, key: &Bytes, state: &Arc<Siblings>, replica: &mut Replica, ctx: &mut Context) {
+        if self.waits_for_time(key, state, ctx) {
+            return;
+        }
         let next = self.apply(key, state, replica, ctx);
         let Some(round) = self.rounds.get(key) else { return };
         // The ballot is already promised if the round began with a cached state and no other node has since changed the
