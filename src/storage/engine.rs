@@ -16,7 +16,7 @@ use crate::base::checksum::mix;
 use crate::base::invariant::{Broken, holds};
 use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
-use crate::disk::{Disk, DiskError, FileName, SyncTarget};
+use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::storage::cache::{BlockId, Cache, ReadEvents};
 use crate::storage::config::{Config, LEVEL0_STALL};
 use crate::storage::error::{OpenError, Operation, Poisoned, ReadError, WriteError};
@@ -580,7 +580,19 @@ impl Engine {
             ended = self.wal.end(disk);
         }
         ended.map_err(|(operation, why)| self.poison(operation, why))?;
+        // Without room for the record, the stop is still clean, but a truncated log would look like a crash.
+        if !self.record_log_end(disk)? && reserve::release(disk) {
+            self.record_log_end(disk)?;
+        }
         self.status = EngineStatus::Closed;
         Ok(())
+    }
+
+    /// Records the end of the log in another file, because a truncation would take the end frame with it. Returns false
+    /// if the disk is full.
+    fn record_log_end(&mut self, disk: &mut dyn Disk) -> Result<bool, Poisoned> {
+        let temp = FileName::new(FileKind::Temp, self.take_files(1).start);
+        let recorded = self.manifest.record_log_end(self.wal.durable(), temp, disk);
+        recorded.map_err(|why| self.poison(Operation::Append(temp), why))
     }
 }

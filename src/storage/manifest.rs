@@ -14,6 +14,9 @@
 //! after being synced. In the latter case, the files that the edit made obsolete may already have been removed.
 //! Recovery then detects that these files are missing. An ingestion need not make any file obsolete, so its edit is
 //! [pinned](Manifest::pin) instead.
+//!
+//! After a clean stop, `current` also [records the end of the log](Manifest::record_log_end). The record cannot go
+//! stale, because every build replaces `current` before it accepts a write.
 
 use alloc::vec::Vec;
 
@@ -25,6 +28,7 @@ use crate::storage::frame::{self, Appender, Frame, FrameKind, FrameRead, Head, R
 use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::NUMBER_MAX;
 use crate::storage::table::TableMeta;
+use crate::storage::wal::Position;
 
 pub const CURRENT: FileName = FileName::new(FileKind::Current, 0);
 
@@ -122,6 +126,17 @@ impl Manifest {
         self.switch_to(next, &files, disk)
     }
 
+    /// Makes `current` demand all writes up to `end`, which must be durable. Returns false if the disk is full.
+    pub fn record_log_end(
+        &mut self,
+        end: Position,
+        temp: FileName,
+        disk: &mut dyn Disk,
+    ) -> Result<bool, DiskError> {
+        let files = [(temp, CURRENT, self.current_with(end))];
+        self.switch_to(self.clone(), &files, disk)
+    }
+
     /// Replaces `files` in order. Each has a temporary name, a final name and its contents. Returns false, and changes
     /// nothing, if the disk has no room for them.
     fn switch_to(
@@ -183,13 +198,24 @@ impl Manifest {
 
     /// Returns the contents of a `current` file that refers to this manifest.
     fn current(&self) -> Vec<u8> {
+        self.current_with(Position(0))
+    }
+
+    /// The end of the log goes into the frame's header, where earlier builds write zero and ignore any other value.
+    fn current_with(&self, log_end: Position) -> Vec<u8> {
         let current = Current { manifest: self.frames.file.number, edits: self.pinned };
-        frame::encode(CURRENT, 0, Head { kind: FrameKind::Start, count: 1, first: 1, synced: 0 }, &current)
+        let head = Head { kind: FrameKind::Start, count: 1, first: 1, synced: log_end.0 };
+        frame::encode(CURRENT, 0, head, &current)
     }
 }
 
 /// Reads `current`. Returns `None` if the file does not exist.
 pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
+    Ok(read_current_and_log_end(disk)?.map(|(current, _)| current))
+}
+
+/// Like [`read_current`], but also returns the position that the log must reach, which is zero if none was recorded.
+pub fn read_current_and_log_end(disk: &mut dyn Disk) -> Result<Option<(Current, Position)>, OpenError> {
     let corrupt = |what| OpenError::Corrupt { file: CURRENT, offset: 0, what };
     let mut reader = match Reader::open(CURRENT, disk) {
         Err(DiskError::NotFound) => return Ok(None),
@@ -201,7 +227,10 @@ pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
         _ => return Err(corrupt("the checksum does not match")),
     };
     let current: Current = codec::decode(&frame.payload).map_err(|_| corrupt("the content is malformed"))?;
-    if current.edits == 0 { Err(corrupt("it refers to a manifest with no edits")) } else { Ok(Some(current)) }
+    if current.edits == 0 {
+        return Err(corrupt("it refers to a manifest with no edits"));
+    }
+    Ok(Some((current, Position(frame.head.synced))))
 }
 
 /// The decoded contents of a manifest.

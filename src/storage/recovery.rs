@@ -1,7 +1,8 @@
 //! Opens a store after a clean shutdown or a crash.
 //!
 //! 1. `current` identifies the manifest, and the manifest lists the live tables and the first live log.
-//! 2. Recovery replays the live logs into a memtable, frame by frame, up to the first torn frame.
+//! 2. Recovery replays the live logs into a memtable, frame by frame, up to the first torn frame. After a clean stop,
+//!    the logs must reach the position that `current` records.
 //! 3. Recovery writes the memtable to level 0 as a table and syncs it. It then creates a new log and a new manifest,
 //!    and points `current` at that manifest. The store is now open, and recovery removes unreferenced files.
 //!
@@ -184,7 +185,7 @@ struct Survey {
 }
 
 fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
-    let Some(current) = manifest::read_current(disk)? else {
+    let Some((current, log_end)) = manifest::read_current_and_log_end(disk)? else {
         check_is_new(files, disk)?;
         let contents = Contents::default();
         let (replay, live) = (Replay::after(Position(0)), SortedSet::new());
@@ -194,6 +195,11 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     let has_all_tables = check_tables(&mut contents, disk)?;
     let mut replay = Replay::after(Position(contents.rest.flushed));
     let mut live = replay.run(current.manifest, contents.rest.log_floor, files, disk)?;
+    if replay.position < log_end {
+        let (file, offset) = replay.reached;
+        let what = "writes from before the last clean stop are missing: this log has lost its end, or the next is gone";
+        return Err(OpenError::Corrupt { file, offset, what });
+    }
     replay.found.is_manifest_torn = contents.is_torn;
     live.insert(FileName::new(FileKind::Manifest, current.manifest));
     live.extend(contents.levels.tables().map(|table| table.file()));
@@ -297,6 +303,8 @@ struct Replay {
     position: Position,
     /// The complete logs, each with the offset at which its content ends. Only zeros follow the content.
     ends: Vec<(FileName, u64)>,
+    /// The log and the offset that the replay has reached.
+    reached: (FileName, u64),
     found: Recovery,
 }
 
@@ -311,7 +319,8 @@ enum LogEnd {
 impl Replay {
     /// Prepares to replay the writes after `position`.
     fn after(position: Position) -> Replay {
-        Replay { memtable: Memtable::new(0), position, ends: Vec::new(), found: Recovery::default() }
+        let reached = (wal::file(0), 0);
+        Replay { memtable: Memtable::new(0), position, ends: Vec::new(), reached, found: Recovery::default() }
     }
 
     /// Replays the logs that belong to `manifest`, from file number `floor` onwards, and returns their names.
@@ -350,6 +359,7 @@ impl Replay {
         let corrupt = |offset, what| Err(OpenError::Corrupt { file: log, offset, what });
         let mut offset = 0;
         loop {
+            self.reached = (log, offset);
             let Frame { head, payload, end } = match reader.look(offset)? {
                 FrameRead::Frame(frame) => frame,
                 FrameRead::Version(version) => return Err(OpenError::Version { file: log, version }),

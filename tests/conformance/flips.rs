@@ -238,7 +238,7 @@ fn a_missing_file_is_detected() {
                     assert!(history.check_damaged(&mut store) > 0);
                     continue;
                 }
-                // The loss of the newest log is undetectable because no other file references that log.
+                // After a crash, the loss of the newest log is undetectable because no other file references it.
                 assert_eq!(file.kind, FileKind::Wal);
                 assert!(store.engine.appended().0 > 150);
                 let mut history = history.clone();

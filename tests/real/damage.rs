@@ -83,17 +83,22 @@ fn verify_reports_a_missing_or_damaged_identity_or_layout_for_each_member() {
 #[test]
 fn verify_does_not_vouch_for_the_end_of_a_truncated_log() {
     let scratch = Scratch::new();
-    let data = stopped(&scratch, 1).data();
+    let node = stopped(&scratch, 1);
+    let data = node.data();
     let text = || kvsim::real::tools::data::look(&data, true, false).expect("the files are readable").text;
     assert!(text().ends_with("verified\nsound\n"), "{}", text());
     let log = file(&data, "wal");
     let whole = fs::read(&log).expect("a file");
     // The log may be padded with zeros.
     let last = whole.iter().rposition(|&byte| byte != 0).expect("the log has content");
-    for len in [last, last / 2] {
-        fs::write(&log, &whole[..len]).expect("the file is writable");
-        assert!(verify(&data)["advice"].to_string().contains("If the node did stop cleanly"), "{}", text());
-        assert!(text().ends_with("the end of the log cannot be verified\n"), "{}", text());
+    fs::write(&log, &whole[..last]).expect("the file is writable");
+    assert!(verify(&data)["advice"].to_string().contains("If the node did stop cleanly"), "{}", text());
+    assert!(text().ends_with("the end of the log cannot be verified\n"), "{}", text());
+    // This cut takes writes with it, not just the end frame.
+    fs::write(&log, &whole[..last / 2]).expect("the file is writable");
+    assert_eq!(verify(&data)["sound"], false);
+    for text in [text(), refusal(&node)] {
+        assert!(text.contains("this log has lost its end") && text.contains("`kvnode restore`"), "{text}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::rng::{Ppm, Stream};
-use crate::disk::{Disk, FileKind, FileName};
+use crate::disk::{Disk, FileKind, FileName, SyncTarget};
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
 use crate::sim::world::disk::{Asked, DiskFault, SimDisk};
 
@@ -80,6 +80,13 @@ pub fn rot(kinds: &[FileKind], disk: &mut SimDisk, draws: &mut Stream) -> Option
     let &(file, bytes) = draws.pick(&files).filter(|it| it.0.kind != FileKind::Layout || files.len() > 1)?;
     let bit = draws.below(8 * bytes.max(1));
     disk.flip_bit(file, bit).then(|| (file, format!("byte {} of {bytes} in {file} rots", bit / 8)))
+}
+
+/// Truncates a log at a random point, and returns a description.
+pub fn cut(log: FileName, disk: &mut SimDisk, draws: &mut Stream) -> Option<String> {
+    let kept = draws.below(disk.len(log).ok()?.max(1));
+    disk.truncate(log, kept).and_then(|()| disk.sync(SyncTarget::File(log))).ok()?;
+    Some(format!("{log} is truncated to {kept} bytes"))
 }
 
 /// Returns the files of one kind, each with its size.

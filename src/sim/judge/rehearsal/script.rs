@@ -117,7 +117,7 @@ impl Rehearsal {
                 (Write, true) => self.write(mishap)?,
                 (Wait, true) => self.wait()?,
                 (Read, true) => self.question()?,
-                (Stop, _) => self.stop()?,
+                (Stop, _) => self.stop(mishap)?,
                 _ => {}
             }
         }
@@ -255,7 +255,7 @@ impl Rehearsal {
         self.copy.sent.drain(..).try_for_each(|message| self.obligations.hear(&message))
     }
 
-    fn stop(&mut self) -> Result<(), Cut> {
+    fn stop(&mut self, mishap: Mishap) -> Result<(), Cut> {
         if self.copy.host.is_up() && percent(&mut self.draws, 40) {
             self.story.push("it shuts down".into());
             // After a crash, damage to the last frame of the log would look like a torn write.
@@ -265,6 +265,14 @@ impl Rehearsal {
                 let (file, told) = mishap::rot(&kinds, &mut self.copy.host.disk, &mut self.draws).unzip();
                 self.rotten = file;
                 self.story.extend(told);
+                // A full disk may have had no room to record the end of the log.
+                if let Some(log) = file.filter(|file| file.kind == Wal)
+                    && !matches!(mishap, Mishap::Full | Mishap::Crowded)
+                    && percent(&mut self.draws, 50)
+                {
+                    self.copy.end_faults();
+                    self.story.extend(mishap::cut(log, &mut self.copy.host.disk, &mut self.draws));
+                }
             }
         }
         let endings = [
