@@ -437,3 +437,25 @@ fn a_joining_node_does_not_make_the_only_replica_give_up_an_unreadable_block() {
     assert_eq!(table.members(1), Some(vec![1, 2]));
     assert!(unknown(&mut table, 1).is_empty() && unknown(&mut table, 2).is_empty());
 }
+
+/// If `current` has vanished too, the volume may only be away for a moment.
+#[test]
+fn a_deleted_table_is_repaired_at_once_unless_the_whole_volume_seems_to_be_gone() {
+    let mut table = table(1 << 20);
+    restart(&mut table, 2);
+    let config = table.crash(2);
+    let disk = table.disks.get_mut(&2).expect("a disk");
+    for file in disk.list().expect("the disk works").into_iter().filter(|file| file.kind == FileKind::Table) {
+        disk.remove(file).expect("the file exists");
+    }
+    table.boot(config).expect("a node starts without its tables");
+    let mut away = table.clone();
+    table.advance(Duration::from_secs(15));
+    assert_eq!((damaged_tables(&table, 2), table.count(Fact::RepairDeferred)), (0, 0));
+    assert!(unknown(&mut table, 2).is_empty());
+
+    let disk = away.disks.get_mut(&2).expect("a disk");
+    disk.remove(FileName::new(FileKind::Current, 0)).expect("the file exists");
+    away.advance(Duration::from_secs(15));
+    assert!(damaged_tables(&away, 2) > 0);
+}

@@ -559,9 +559,12 @@ fn the_metrics_count_the_slots_whose_majority_needs_a_damaged_replica() {
         let config = table.crash(node);
         let disk = table.disks.get_mut(&node).expect("a disk");
         for file in disk.list().expect("the disk works").into_iter().filter(|it| it.kind == FileKind::Table) {
-            disk.remove(file).expect("the file exists");
+            // The wrong length reveals the damage at startup, and the read errors defer its repair.
+            let last = disk.len(file).expect("the file exists") - 1;
+            disk.append(file, b"more").expect("the disk works");
+            disk.fail_reads(file, last, None);
         }
-        table.boot(config).expect("a node starts without its tables");
+        table.boot(config).expect("a node starts despite unreadable tables");
         table.advance(Duration::from_secs(5));
         assert_eq!(Outage::of(table.nodes[&1].look()), Outage { majority_damaged, ..Outage::default() });
     }

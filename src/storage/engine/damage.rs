@@ -17,6 +17,7 @@ use crate::storage::error::{Operation, ReadError, RepairError};
 use crate::storage::job::Job;
 use crate::storage::job::write::RepairInput;
 use crate::storage::levels::ManifestEdit;
+use crate::storage::manifest::CURRENT;
 use crate::storage::memtable::Memtable;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::{self, Run};
@@ -131,6 +132,17 @@ impl Engine {
     fn reread(&self, table: &Arc<TableMeta>, pages: &mut Pages) -> Vec<(u64, u64)> {
         let places = self.damaged.range((table.number, 0)..=(table.number, u64::MAX));
         reader::intact(table, places.copied().collect(), pages)
+    }
+
+    /// Returns whether all the damaged tables have been deleted. A table that is still open does not count, because its
+    /// data may become readable again. If `current` is missing too, the whole volume may be away for a moment.
+    pub fn are_suspects_deleted(&self, disk: &mut dyn Disk) -> bool {
+        let mut suspects = self.levels.tables().filter(|table| self.is_suspect(table.number));
+        let are_gone = suspects.all(|table| {
+            disk.len(table.file()) == Err(DiskError::NotFound)
+                && disk.read_at(table.file(), 0, &mut [0]) == Err(DiskError::NotFound)
+        });
+        are_gone && disk.responds() && disk.len(CURRENT).is_ok()
     }
 
     /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must
