@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::real::host::advice::Prospects;
+use crate::real::host::disk::LOCK;
 use crate::real::host::folder;
 use crate::real::tools::backup::inventory::Inventory;
 use crate::real::tools::findings;
@@ -104,14 +105,13 @@ pub struct Report {
 /// and checks every byte. A backup is also compared with its inventory. Fails if a running node is using the directory,
 /// because the files could change during the inspection.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
+    check_permissions(path)?;
     if folder::is_in_use(path)? {
         let text = "the directory is in use by a running node: stop the node first";
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
     }
     let elsewhere = "specify the directory that the node's `data` setting names";
-    fs::read_dir(path).map_err(|error| {
-        io::Error::new(error.kind(), std::format!("{error}: {elsewhere}, as a user who may read it"))
-    })?;
+    fs::read_dir(path).map_err(|error| io::Error::new(error.kind(), std::format!("{error}: {elsewhere}")))?;
     if ReadOnly::new(path).list().is_ok_and(|files| files.is_empty()) {
         // The user may have mistyped the path, and reporting "sound" would hide the mistake.
         let text = std::format!("the directory contains no node data: {elsewhere}");
@@ -119,14 +119,12 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
     }
     let inventory = Inventory::read(path)?;
     let members = folder::of_members(path)?;
+    members.iter().skip(1).try_for_each(|member| check_permissions(member))?;
     let inspect = |index: usize| {
         let path = &members[index];
         let disk = &mut ReadOnly::new(path);
-        let mut found = inspect::inspect(verify, disk).map_err(|error| {
-            let advice =
-                "check the health of the disk and that this user may read every file in the directory";
-            io::Error::other(std::format!("{error}: {advice}"))
-        })?;
+        let mut found = inspect::inspect(verify, disk)
+            .map_err(|error| io::Error::other(std::format!("{error}: check the health of the disk")))?;
         findings::add_own(&mut found, disk);
         let flaws =
             inventory.as_ref().map(|inventory| inventory.check(&members[0], index, verify)).transpose()?;
@@ -161,6 +159,23 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
     }
     json["sound"] = is_sound.into();
     Ok(Report { text: if as_json { json.to_string() } else { text }, is_sound })
+}
+
+/// Fails if this user may not read `folder` or one of the node's files. [`Disk`] would report that as an I/O error.
+fn check_permissions(folder: &Path) -> io::Result<()> {
+    let files = ReadOnly::new(folder).list().unwrap_or_default();
+    let names = files.iter().map(FileName::to_string).chain([LOCK, folder::INVENTORY].map(String::from));
+    for path in std::iter::once(folder.to_path_buf()).chain(names.map(|name| folder.join(name))) {
+        if File::open(&path).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+            let text = std::format!(
+                "permission denied for {}. This is not a disk failure: run the command as the user who runs the node \
+                 (`sudo -u`), or let this user read the directory and every file in it (`chown`, `chmod`)",
+                path.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
+    }
+    Ok(())
 }
 
 fn key(bytes: &[u8]) -> String {
@@ -247,6 +262,20 @@ fn json_of(found: &Inspection, advice: &[String]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_missing_permission_is_reported_with_the_file_and_the_remedy() {
+        let path = std::env::temp_dir().join(std::format!("kvnode-denied-{}", std::process::id()));
+        fs::create_dir_all(&path).expect("a temporary directory");
+        // Root ignores the mode of an ordinary file, but nobody may read this one.
+        let table = path.join("table-0000000004");
+        std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", &table).expect("the directory is writable");
+        let error = look(&path, true, false).expect_err("the table is unreadable").to_string();
+        fs::remove_dir_all(&path).expect("the directory exists");
+        let start = std::format!("permission denied for {}.", table.display());
+        assert!(error.starts_with(&start) && error.contains("`chmod`"), "{error}");
+    }
 
     #[test]
     fn a_directory_without_data_is_rejected() {
