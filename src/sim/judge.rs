@@ -577,7 +577,16 @@ impl Judge {
             self.hint_ledger.seat(&promise.key, promise.dot);
         }
         let harmed = u8::try_from(harmed).unwrap_or(u8::MAX);
-        let lasting = promise.clone().across_changes(world, index).less(harmed);
+        let lasting = promise.clone().across_changes(world, index);
+        if lasting.disks == 1
+            && hints == 0
+            && !operation.is_strong
+            && let Some(by) = self.coordinator(world, promise.asked, Some(dot))
+            && let Some(placement) = self.adoptions.placement_since(by, operation.start)
+        {
+            self.ghost.note_single_copy(&operation.key, dot, placement);
+        }
+        let lasting = lasting.less(harmed);
         let is_steady = steady::period_of(self.ghost.steady.all(), operation).is_some();
         let present = if is_steady { &promise.less(harmed) } else { &lasting };
         self.audit.acknowledged(present, replicas, world.hosts(), &mut self.stable, now);

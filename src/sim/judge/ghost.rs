@@ -97,6 +97,9 @@ pub struct Ghost {
     /// The acknowledgements still in flight to their clients. Each entry holds the write's index in the history, its
     /// dot, and the number of replicas that have the write on disk.
     underway: Vec<(usize, Dot, u8)>,
+    /// The replicas that were departing when a version was promised on a single disk under the newer layout. The
+    /// transfer may have ended before the write, so nothing has to pass their copies on.
+    extra_copies: SortedMap<Version, Vec<NodeId>>,
     /// The number of disks that were too badly damaged for a node to start and were replaced with empty ones.
     pub replaced: u64,
     pub steady: SteadyPeriods,
@@ -164,6 +167,23 @@ impl Ghost {
     pub fn note_acknowledged(&mut self, operation: usize, dot: Dot, durable: u8, history: &[Operation]) {
         self.underway.retain(|&(earlier, ..)| history[earlier].end.is_none());
         self.underway.push((operation, dot, durable));
+    }
+
+    /// Records that a coordinator has promised a single copy of a write, and has used `placement` throughout.
+    pub fn note_single_copy(&mut self, key: &Bytes, dot: Dot, placement: &Placement) {
+        let slot = slot_of(key);
+        let departing: Vec<NodeId> =
+            placement.replicas(slot).iter().copied().filter(|&node| !placement.keeps(node, slot)).collect();
+        if !departing.is_empty() {
+            self.extra_copies.insert((key.clone(), dot), departing);
+        }
+    }
+
+    /// Returns whether `node` may remove its copy of a write without passing it on. An aborted change makes the copy
+    /// count again.
+    fn is_extra_copy(&self, key: &Bytes, dot: Dot, node: NodeId, placement: Option<&Placement>) -> bool {
+        self.extra_copies.get(&(key.clone(), dot)).is_some_and(|departing| departing.contains(&node))
+            && placement.is_some_and(|placement| !placement.keeps(node, slot_of(key)))
     }
 
     /// Returns the nodes whose disks were damaged in the `span` leading up to `now`.
@@ -347,7 +367,7 @@ impl Ghost {
                     .is_none_or(|live| live.as_mut().is_some_and(|live| live.load(key).is_some()))
             };
             let used = remains.iter_mut().filter(|(number, _)| is_used(*number) && is_readable(*number));
-            let copies: Vec<_> = used.filter_map(|(_, remains)| remains.load(key)).collect();
+            let copies: Vec<_> = used.filter_map(|(host, it)| Some((*host, it.load(key)?))).collect();
             let hints = hinted.get(key).map_or(&[][..], Vec::as_slice);
             let rewound =
                 remains.iter_mut().find(|(number, _)| instead.is_some_and(|(host, _)| host == *number));
@@ -357,7 +377,9 @@ impl Ghost {
                     lost.versions.push((key.clone(), dot));
                     continue;
                 }
-                if copies.iter().any(|copy| copy.clock().covers(dot)) {
+                let is_extra =
+                    |host: usize| self.is_extra_copy(key, dot, world.hosts()[host].id(), placement);
+                if copies.iter().any(|(host, copy)| copy.clock().covers(dot) && !is_extra(*host)) {
                     continue;
                 }
                 match hints.iter().any(|clock| clock.covers(dot)) {
@@ -368,7 +390,7 @@ impl Ghost {
                 }
             }
             let mut known = Clock::EMPTY;
-            copies.iter().for_each(|copy| known.join(copy.clock()));
+            copies.iter().for_each(|(_, copy)| known.join(copy.clock()));
             lost.forgotten.extend((!known.descends(&seen)).then(|| key.clone()));
         }
         lost
