@@ -107,6 +107,8 @@ pub struct PeerClocks {
     /// The last round in which the clock seemed right. Older replies cannot start a correction, because their senders
     /// may since have been stopped or have had their clocks set.
     trusted: Instant,
+    /// The latest time that both this node and another machine have reached. It advances with the monotonic clock.
+    shared: Option<Now>,
 }
 
 impl PeerClocks {
@@ -155,13 +157,15 @@ impl PeerClocks {
         self.replies.iter().filter(|reply| reply.asked >= self.steady_since)
     }
 
-    /// Returns the latest time that both this node and another machine have reached, allowing for `clock_skew_max`.
-    /// Returns `None` if no machine has replied since the node started or its clock jumped.
-    pub fn confirmed(&self, config: &Config, now: Now) -> Option<WallTime> {
-        let own = self.corrected(now);
-        let other = self.steady_replies().map(|reply| reply.closest(own)).max()?;
-        let time = own.wall.min(WallTime(other.0.saturating_add(config.clock_skew_max.0)));
-        (!has_jumped(self.voted, now)).then_some(time)
+    /// Returns this node's time, but at most `clock_skew_max` more than another machine has confirmed.
+    pub fn confirmed(&self, config: &Config, now: Now) -> WallTime {
+        let limit = |shared| without_jump(shared, now).0.saturating_add(config.clock_skew_max.0);
+        now.wall.min(WallTime(self.shared.map_or(0, limit)))
+    }
+
+    /// Returns whether a peer has answered a question that was asked at `since` or later.
+    pub fn has_reply_since(&self, since: Instant) -> bool {
+        self.replies.iter().any(|reply| reply.asked >= since)
     }
 
     /// Records a reply, unless it was meant for another run than this node's present one.
@@ -194,8 +198,9 @@ impl PeerClocks {
             (self.steady_since, self.before_jump) = (now.mono, Some(self.corrected(before)));
         }
         let current = self.correction.and_then(|it| it.apply(now));
-        // The monotonic clock tells what time it would be without the jump.
-        let established = current.or(self.before_jump.map(|before| without_jump(before, now)));
+        // One peer may undo a jump forwards. After a jump back, it may be the wrong one, and its time would delete keys.
+        let steady = self.before_jump.map(|before| without_jump(before, now));
+        let established = current.or(steady.filter(|&steady| steady < now.wall));
         let skew = config.clock_skew_max.0;
         let agree = |one: WallTime, other: WallTime| one.0.abs_diff(other.0) <= skew;
         // With a single threshold, an error close to it would switch the correction on and off.
@@ -217,6 +222,10 @@ impl PeerClocks {
         // The shortest round trip gives the most precise time.
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
         self.correction = best.map(|(_, agreed)| ClockCorrection { measured: now, agreed });
+        let own = self.corrected(now);
+        let reached = self.replies.iter().map(|reply| reply.closest(own));
+        let latest = reached.chain(self.shared.map(|shared| without_jump(shared, now))).max();
+        self.shared = latest.map(|latest| Now { wall: latest.min(own.wall), ..now });
     }
 
     pub fn correction(&self) -> Option<ClockCorrection> {
@@ -238,7 +247,10 @@ impl PeerClocks {
     /// Returns whether this node's clock is far ahead, or has yet to be compared although a peer is available.
     pub fn may_be_ahead(&self, view: &ClusterView, config: &Config, now: Now) -> bool {
         if self.replies.is_empty() {
-            return view.members().iter().any(|(card, _)| can_tell_time(card.node, view, config));
+            return view
+                .members()
+                .iter()
+                .any(|(card, _)| view.usable(card.node) && can_tell_time(card.node, view, config));
         }
         !self.has_enough(view)
             || now.wall.0.saturating_sub(self.median(now).0) > HARMFUL_LEAD.max(config.clock_skew_max).0
@@ -279,10 +291,9 @@ fn votes_needed(view: &ClusterView, config: &Config) -> usize {
     (machines.len() / 2 + 1).clamp(2, PEERS_MAX)
 }
 
-/// Returns whether `node` is a peer that is up, understands the question and has a clock of its own.
+/// Returns whether `node` is a peer that understands the question and has a clock of its own.
 pub fn can_tell_time(node: NodeId, view: &ClusterView, config: &Config) -> bool {
     view.version(node) >= Some(CLOCKS_SINCE)
-        && view.usable(node)
         && view.card(node).is_some_and(|card| !card.site.shares_host(&config.site))
 }
 
@@ -346,25 +357,30 @@ mod tests {
     }
 
     #[test]
-    fn one_peer_can_undo_a_jump_but_cannot_impose_another_time() {
+    fn one_peer_can_undo_a_jump_forwards_but_cannot_impose_any_other_time() {
         let bench = Bench::new(3);
-        let question = TimeQuestion::new(&bench.view, at(13, 100));
-        for (reply, time) in [(501, 501), (900, 100)] {
-            let mut clocks = told(&[500, 500], 1);
-            let mut asked = || clocks.note_jump(&bench.view, &bench.shared.config, at(13, 100)).len();
+        for (jumped, reply, time) in [(900, 501, 501), (900, 100, 900), (100, 501, 100)] {
+            let (mut clocks, now) = (told(&[500, 500], 1), at(13, jumped));
+            let mut asked = || clocks.note_jump(&bench.view, &bench.shared.config, now).len();
             assert_eq!([asked(), asked()], [2, 0]);
-            clocks.hear(NodeId(2), question, at(0, reply).wall, &bench.view, at(13, 100));
-            assert_eq!(voted(&mut clocks, at(13, 100)), time);
+            clocks.hear(NodeId(2), TimeQuestion::new(&bench.view, now), at(0, reply).wall, &bench.view, now);
+            assert_eq!(voted(&mut clocks, now), time);
         }
     }
 
     #[test]
     fn a_time_is_confirmed_once_a_second_machine_has_reached_it() {
         let config = Config { clock_skew_max: Duration::from_secs(3), ..Bench::new(3).shared.config };
-        let confirmed = |times: &[u64], now| told(times, 1).confirmed(&config, now).map(|it| it.0 / SECOND);
-        let times = [&[][..], &[100], &[100, 496], &[900]].map(|times| confirmed(times, at(12, 500)));
-        assert_eq!(times, [None, Some(105), Some(500), Some(500)]);
-        assert_eq!(confirmed(&[500], at(12, 900)), None, "the clock has jumped");
+        let confirmed = |times: &[u64], now| {
+            let mut clocks = told(times, 1);
+            voted(&mut clocks, at(12, 500));
+            clocks.replies.clear();
+            voted(&mut clocks, now);
+            clocks.confirmed(&config, now).0 / SECOND
+        };
+        let times = [&[][..], &[100], &[100, 496], &[900]].map(|times| confirmed(times, at(22, 510)));
+        assert_eq!(times, [0, 115, 510, 510]);
+        assert_eq!([100, 900].map(|jumped| confirmed(&[500], at(12, jumped))), [100, 503]);
     }
 
     #[test]

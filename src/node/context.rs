@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId, Slot, Zone};
 use crate::base::rng::Stream;
-use crate::base::time::{Duration, Instant, Now, WallTime};
+use crate::base::time::{Duration, Instant, Now};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::disk::Disk;
@@ -310,11 +310,6 @@ impl Context<'_> {
 
     pub fn tell_time(&mut self, to: NodeId, question: TimeQuestion) {
         self.send(to, Message::Time(question, self.uncorrected.wall));
-    }
-
-    pub fn note_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime) {
-        self.clocks.hear(from, question, wall, self.view, self.uncorrected);
-        self.clocks.vote(self.view, self.config, self.uncorrected);
     }
 
     /// Requests the layouts of a replica that has denied being one. Unlike a newer layout, the end of a change does not

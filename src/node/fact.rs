@@ -284,7 +284,7 @@ facts! {
     ClockJumped = "clock_jumped",
     /// A node's wall clock has differed from those of most of its peers by more than `clock_skew_max` for a while.
     ClockWrong = "clock_wrong",
-    /// A strong key seemed to have expired just after a start or a clock jump, so the node first asked for the time.
+    /// A strong key had expired only by one node's own clock, so the node first asked for the time.
     ExpiryQuestioned = "expiry_questioned",
     /// A replica received data that it already had.
     DataKnown = "data_known",

@@ -5,9 +5,10 @@ use alloc::boxed::Box;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
+use crate::node::clocks::TimeQuestion;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::forward::{HOPS_MAX, Way};
@@ -160,6 +161,14 @@ impl Mechanisms {
                 debug_assert!(false, "cluster messages must not reach the mechanisms");
             }
         }
+    }
+
+    /// Handles a peer's reply to a request for the time.
+    pub fn on_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime, ctx: &mut Context) {
+        ctx.clocks.hear(from, question, wall, ctx.view, ctx.uncorrected);
+        ctx.clocks.vote(ctx.view, ctx.config, ctx.uncorrected);
+        ctx.now = ctx.clocks.corrected(ctx.uncorrected);
+        self.coordinator.registers.on_time(&mut self.replica, ctx);
     }
 
     fn on_list(&mut self, from: NodeId, op: OpId, range: &ListRange, ctx: &mut Context) {

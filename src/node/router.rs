@@ -135,7 +135,7 @@ impl Node {
             }),
             Message::Notices(notices) => self.cluster.scaling.hear(&notices, &self.shared, env),
             Message::TimeWanted(question) => self.act(env, |_, ctx| ctx.tell_time(from, question)),
-            Message::Time(question, wall) => self.act(env, |_, ctx| ctx.note_time(from, question, wall)),
+            Message::Time(question, wall) => self.act(env, |at, ctx| at.on_time(from, question, wall, ctx)),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),

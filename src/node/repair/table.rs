@@ -102,7 +102,7 @@ impl TableRepair {
         self.may_pass = replica.store.engine.may_pass(ctx.disk);
         let age = self.age.of(suspect.table, ctx.now.mono);
         let is_recent = age.as_millis() < ctx.config.limits.read_errors_millis;
-        // A deleted file does not return by itself. An operator may put it back, so a last copy is still awaited below.
+        // A deleted file does not return by itself.
         if self.may_pass && is_recent && !replica.store.engine.are_suspects_deleted(ctx.disk) {
             self.task = None;
             return ctx.out.facts.extend((age == Duration::ZERO).then_some(Fact::RepairDeferred));

@@ -21,30 +21,29 @@ use crate::node::request::{Alteration, Command, Expiry, Found, Outcome, Rejectio
 
 /// Applies a request to `state` and returns the outcome that the client receives if the resulting state is chosen.
 ///
-/// If the value has expired, it is deleted first, even by a read. No later read can then return the value, regardless
-/// of the other nodes' clocks.
+/// If the value has expired by `now`, it is deleted first, even by a read. No later read can then return the value,
+/// regardless of the other nodes' clocks.
 pub fn apply(
     state: &mut Siblings,
     request: &Request,
+    now: WallTime,
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Outcome {
-    if has_expired(state, ctx) {
+    if has_expired(state, now) {
         assign(state, None, None, None, 0, numbering, ctx);
     }
     change(state, request, numbering, ctx).unwrap_or_else(Outcome::Rejected)
 }
 
-/// Returns whether `state` holds a value whose lifetime has ended. A second machine's clock must agree if there is one,
-/// because a lock that ends early is granted twice.
-pub fn has_expired(state: &Siblings, ctx: &Context) -> bool {
-    let now = || ctx.clocks.confirmed(ctx.config, ctx.uncorrected).unwrap_or(ctx.now.wall);
-    state.until().is_some_and(|until| until <= now()) && value(state).is_some()
+/// Returns whether `state` holds a value whose lifetime has ended.
+pub fn has_expired(state: &Siblings, now: WallTime) -> bool {
+    state.until().is_some_and(|until| until <= now) && value(state).is_some()
 }
 
-/// Returns whether the value has expired according to a clock that has yet to be compared with any other.
+/// Returns whether only this node's clock says that the value has expired. A lock that ends early is granted twice.
 pub fn is_expiry_unconfirmed(state: &Siblings, ctx: &Context) -> bool {
-    has_expired(state, ctx) && ctx.clocks.confirmed(ctx.config, ctx.uncorrected).is_none()
+    has_expired(state, ctx.now.wall) && !has_expired(state, ctx.clocks.confirmed(ctx.config, ctx.now))
 }
 
 fn change(

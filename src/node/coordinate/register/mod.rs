@@ -181,12 +181,15 @@ impl Registers {
         ctx: &mut Context,
     ) -> Option<Siblings> {
         let round = self.rounds.get_mut(key)?;
-        round.deletes_expired = change::has_expired(base, ctx);
+        // Without a recent reply, either the expiry is beyond doubt or there was no other machine to ask.
+        let has_reply = ctx.clocks.has_reply_since(round.asked);
+        let now = if has_reply { ctx.clocks.confirmed(ctx.config, ctx.now) } else { ctx.now.wall };
+        round.deletes_expired = change::has_expired(base, now);
         let mut state = base.clone();
         round.outcomes.clear();
         for &op in &round.tasks {
             if let Some(task) = self.tasks.get(&op) {
-                let outcome = change::apply(&mut state, &task.request, &mut replica.numbering, ctx);
+                let outcome = change::apply(&mut state, &task.request, now, &mut replica.numbering, ctx);
                 round.outcomes.push((op, outcome));
             }
         }
@@ -297,10 +300,20 @@ impl Registers {
         }
     }
 
-    /// Returns whether the round has to wait for a replica's time. [`Registers::hurry`] resumes it.
+    /// Resumes the rounds that may have been waiting for the time that a peer has just reported.
+    pub fn on_time(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let answered = self.rounds.iter().filter(|(_, round)| ctx.clocks.has_reply_since(round.asked));
+        for key in answered.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.advance(&key, false, replica, ctx);
+        }
+    }
+
+    /// Asks the replicas for the time if the expiry of `state` is in doubt. Returns whether the round has to wait.
     fn waits_for_time(&self, key: &Bytes, state: &Siblings, ctx: &mut Context) -> bool {
         let waits = change::is_expiry_unconfirmed(state, ctx)
-            && self.rounds.get(key).is_some_and(|round| ctx.ask_for_time(&round.poll.heard()));
+            && self.rounds.get(key).is_some_and(|round| {
+                !ctx.clocks.has_reply_since(round.asked) && ctx.ask_for_time(&round.poll.heard())
+            });
         ctx.out.facts.extend(waits.then_some(Fact::ExpiryQuestioned));
         waits
     }
