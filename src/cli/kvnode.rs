@@ -246,7 +246,7 @@ fn serve(typed: Serve) -> ExitCode {
     match Settings::from(typed.given).load(config::read) {
         Ok(config) => match serve::run(&config, || signal::stop(typed.until_eof)) {
             // A duplicate that a supervisor kept restarting would take the original's place during its next restart.
-            Err(error) if error.is_duplicate() => refuse(&format!("kvnode: {error}")),
+            Err(error) if error.forbids_restart() => refuse(&format!("kvnode: {error}")),
             ended => finish(ended),
         },
         Err(report) => refuse(&report),

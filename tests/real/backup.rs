@@ -39,7 +39,7 @@ pub fn restore(node: &Node, backup: &Path) -> Output {
 }
 
 /// Kills a node and replaces its data with a backup.
-fn replace(node: &mut Node, backup: &Path) {
+pub fn replace(node: &mut Node, backup: &Path) {
     node.kill();
     let output = restore(node, backup);
     let error = String::from_utf8_lossy(&output.stderr);

@@ -33,9 +33,12 @@ pub enum ServeError {
 }
 
 impl ServeError {
-    /// Returns whether the node stopped because another process has its identity.
-    pub fn is_duplicate(&self) -> bool {
-        matches!(self, ServeError::Ended(Ended::Halted(Halt::Duplicate | Halt::Superseded)))
+    /// Returns whether the node stopped because another process has its identity, or its backup is out of place.
+    pub fn forbids_restart(&self) -> bool {
+        matches!(
+            self,
+            ServeError::Ended(Ended::Halted(Halt::Duplicate | Halt::Superseded) | Ended::Misplaced)
+        )
     }
 
     /// Returns the message for a node that lacked a descriptor or a permission for a data file. The usual advice would

@@ -30,7 +30,7 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
     }
     for fact in facts {
         match fact {
-            Fact::ClusterYielded => info!(
+            Fact::ClusterYielded => warn!(
                 "this node's cluster is being dissolved: joining the surviving cluster and handing over data"
             ),
             Fact::LayoutsEnded => info!("the data has moved, and the layout change is complete"),

@@ -23,6 +23,7 @@ use crate::real::host::inbox::{self, Inbox};
 use crate::real::host::info::Counters;
 use crate::real::host::jobs;
 use crate::real::host::owner::Owner;
+use crate::real::host::quarantine::Quarantine;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::{ListenError, Listener};
 use crate::real::host::sync::Syncs;
@@ -103,6 +104,7 @@ impl Member {
             counters: Counters::default(),
             callers: Callers::default(),
             founding: None,
+            quarantine: Quarantine::open(&config.data)?,
             gauges: Gauges::spawn(config.data.clone(), seat.idle.clone())?,
             forwards_ended: None,
         };

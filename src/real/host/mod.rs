@@ -21,6 +21,7 @@ pub mod member;
 pub mod orders;
 pub mod outage;
 pub mod owner;
+pub mod quarantine;
 pub mod report;
 pub mod seat;
 pub mod serve;

@@ -16,8 +16,9 @@ use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
 use crate::node::message::Message;
-use crate::node::outbox::{Halt, Outbox};
+use crate::node::outbox::{Halt, Outbox, Target};
 use crate::node::request::Rejection;
+use crate::node::wire;
 use crate::quorum::register::RegisterAsk;
 use crate::real::host::backup;
 use crate::real::host::callers::Callers;
@@ -27,6 +28,7 @@ use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
+use crate::real::host::quarantine::{self, Quarantine, Verdict};
 use crate::real::host::report::Report;
 use crate::real::host::sync::Syncs;
 use crate::real::host::topology::Topology;
@@ -64,6 +66,7 @@ pub struct Owner {
     pub callers: Callers,
     /// The founding ID of the cluster whose settings were last compared with this node's.
     pub founding: Option<u32>,
+    pub quarantine: Quarantine,
     pub gauges: Gauges,
     /// The channel for the notification requested by [`Event::AwaitForwards`].
     pub forwards_ended: Option<oneshot::Sender<()>>,
@@ -76,6 +79,8 @@ pub enum Ended {
     Stopped,
     /// The node halted for the given reason.
     Halted(Halt),
+    /// The node was restored from a backup and has met another cluster.
+    Misplaced,
     /// The named thread panicked.
     Died(&'static str),
 }
@@ -94,6 +99,7 @@ impl fmt::Display for Ended {
                  or is meant to replace it, keep its data directory and stop the other process first. To run both, \
                  start the copy with an empty data directory and its own `node` setting",
             ),
+Ended::Misplaced => f.write_str(quarantine::ADVICE),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
         }
     }
@@ -214,6 +220,7 @@ impl Owner {
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
         match event {
+            Event::Peer { from, message } if self.quarantine.is_active() => self.screen(from, message),
             Event::Peer { from, message } => self.step(Input::Peer { from, message }),
             Event::PeerConnected(node) => {
                 self.links.retry(node);
@@ -271,6 +278,19 @@ impl Owner {
             }
             Event::Died(thread) => Some(Ended::Died(thread)),
             Event::Stop => Some(self.stop()),
+        }
+    }
+
+    /// Handles a frame for a node that is in [`quarantine`].
+    fn screen(&mut self, from: wire::Sender, message: Message) -> Option<Ended> {
+        match self.quarantine.judge(from, &message, self.node.look(), self.clock.mono()) {
+            Verdict::Pass => self.step(Input::Peer { from, message }),
+            Verdict::Ignore => None,
+            Verdict::Ask(address) => {
+                self.links.send(self.node.sender(), &Target::Address(address), &Message::LayoutWanted);
+                None
+            }
+            Verdict::Stop => Some(self.close(Ended::Misplaced)),
         }
     }
 
@@ -335,6 +355,9 @@ impl Owner {
                 Some(address) => self.links.learn(node, &address),
                 None => self.links.forget(node),
             }
+        }
+        if self.quarantine.is_active() {
+            self.out.sends.retain_mut(|send| self.quarantine.censor(send, self.node.look()));
         }
         // Read the sender details after the step, because the step may have incremented the node's generation.
         let sender = self.node.sender();
@@ -404,8 +427,12 @@ impl Owner {
                 return ended;
             }
         }
+        self.close(Ended::Stopped)
+    }
+
+    fn close(&mut self, why: Ended) -> Ended {
         let mut env = Env::new(self.clock.now(), &mut self.disk, &mut self.out);
         self.node.close(&mut env);
-        self.drain().unwrap_or(Ended::Stopped)
+        self.drain().unwrap_or(why)
     }
 }

@@ -16,7 +16,7 @@ use crate::real::config::NodeConfig;
 use crate::real::host::advice::OTHER_VERSION;
 use crate::real::host::clock;
 use crate::real::host::disk::RealDisk;
-use crate::real::host::folder;
+use crate::real::host::{folder, quarantine};
 use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::{Inventory, SALVAGE};
 use crate::real::tools::backup::{SALVAGED, layout_of, report, verify};
@@ -67,6 +67,7 @@ pub fn run(
         copy(backup, target)?;
         inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
         verify(target, salvages, UNUSABLE)?;
+        quarantine::mark(target).map_err(|cause| error(cause.kind(), target, cause))?;
     }
     // The identities are written last, ending with the first member's. A process cannot start without the first
     // member's identity, so it can never start from an incomplete copy.

@@ -1,0 +1,181 @@
+//! [`Quarantine`]: keeps a restored node from merging its cluster with another cluster of the same name.
+//!
+//! The core merges such clusters, because it assumes that a founder has lost its disk. After a restore, the likely
+//! cause is a wrong backup or a freshly deployed cluster, and a merge would destroy data. `kvnode restore` therefore
+//! leaves a marker file. While the marker exists, this filter stands between the node and its peers:
+//!
+//! - A frame from another cluster stops the node before the core sees the frame.
+//! - An address that has not yet gossiped with this node gets no layouts, without which no cluster can yield. Nor does
+//!   it hear of the other members, whose IDs may be in use in its own cluster.
+//!
+//! The one exception is a lone founder at a member's address. That is the first seed without its data, and it yields.
+
+use std::boxed::Box;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use tracing::{info, warn};
+
+use crate::base::id::Address;
+use crate::base::time::{Duration, Instant};
+use crate::member::gossip::{Gossip, Join, News, Standing};
+use crate::node::look::Look;
+use crate::node::message::Message;
+use crate::node::outbox::{Send, Target};
+use crate::node::wire::Sender;
+use crate::ring::placement::Placement;
+
+/// The marker's name. Older builds refuse a directory with unknown entries, but accept any name with this prefix.
+pub const MARKER: &str = "member-restored";
+/// The number of gossip rounds for which the quarantine outlasts the first contact with the node's own cluster. Two
+/// restored nodes may meet each other before either meets the wrong cluster.
+const ROUNDS: u64 = 30;
+/// How long another cluster has to show that it consists of a lone founder.
+const PATIENCE: Duration = Duration::from_millis(5_000);
+
+pub const ADVICE: &str = "this node was restored from a backup, but has met a different cluster with the same name. \
+    It has stopped so that the two are not merged.\n\
+    - If the backup is the wrong one, empty this node's data directory, then restore the right backup or none.\n\
+    - If the backups are to replace the running cluster, stop ALL its nodes, and restore or empty each one before you \
+    start any. Give each empty node a restored node as its first seed.\n\
+    - To merge the clusters, which can overwrite or lose keys, delete every `member-restored` file under the data \
+    directory";
+
+/// What to do with an incoming frame.
+#[derive(Debug)]
+pub enum Verdict {
+    Pass,
+    Ignore,
+    /// Ignore the frame, and ask the node at this address for its layouts.
+    Ask(Address),
+    Stop,
+}
+
+#[derive(Debug, Default)]
+pub struct Quarantine {
+    /// The marker's path, or `None` if the node is not in quarantine.
+    marker: Option<PathBuf>,
+    /// The addresses whose gossip has been passed to the node.
+    cleared: BTreeSet<Address>,
+    /// Since when the node has been in contact with its own cluster and no other.
+    at_home: Option<Instant>,
+    /// When this node first asked another cluster for its layouts.
+    asked: Option<Instant>,
+    /// The founding ID of a first seed that has founded anew.
+    excused: Option<u32>,
+}
+
+/// Durably marks a member's directory as restored.
+pub fn mark(folder: &Path) -> io::Result<()> {
+    File::create(folder.join(MARKER))?.sync_all()?;
+    File::open(folder)?.sync_all()
+}
+
+impl Quarantine {
+    pub fn open(folder: &Path) -> io::Result<Quarantine> {
+        let marker = folder.join(MARKER);
+        Ok(Quarantine { marker: marker.try_exists()?.then_some(marker), ..Quarantine::default() })
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.marker.is_some()
+    }
+
+    /// Judges an incoming frame. Call this method only while the quarantine is active.
+    pub fn judge(&mut self, from: Sender, message: &Message, look: Look, now: Instant) -> Verdict {
+        let Some(own) = look.placement() else {
+            // Without a layout, the node brings no cluster with it.
+            self.lift();
+            return Verdict::Pass;
+        };
+        if own.is_of_other_cluster(from.layout) && self.excused != Some(from.layout.founding) {
+            self.at_home = None;
+            return self.judge_foreign(from, message, own, look, now);
+        }
+        if let Message::Gossip(gossip) | Message::Attested(gossip, _) = message {
+            let (card, me) = (&gossip.sender.card, &look.view().own_news().card);
+            self.cleared.insert(card.address.clone());
+            // The other members of this process come from the same backup, so they prove nothing.
+            let is_witness = card.node != me.node && !card.site.shares_host(&me.site);
+            if is_witness && from.layout.founding == own.id().founding {
+                let since = *self.at_home.get_or_insert(now);
+                if now.since(since) >= look.config().gossip_every.saturating_mul(ROUNDS) {
+                    info!("this restored node has rejoined its own cluster");
+                    self.lift();
+                }
+            }
+        }
+        Verdict::Pass
+    }
+
+    fn judge_foreign(
+        &mut self,
+        from: Sender,
+        message: &Message,
+        own: &Placement,
+        look: Look,
+        now: Instant,
+    ) -> Verdict {
+        match message {
+            Message::Gossip(gossip) | Message::Attested(gossip, _) => {
+                let address = &gossip.sender.card.address;
+                let mut members = own.layout().nodes().filter_map(|node| look.view().card(node));
+                let may_be_founder = from.layout.version == 1 && members.any(|card| card.address == *address);
+                if may_be_founder && now.since(*self.asked.get_or_insert(now)) < PATIENCE {
+                    return Verdict::Ask(address.clone());
+                }
+                warn!("the node at {address} belongs to a different cluster");
+                Verdict::Stop
+            }
+            Message::Layouts(theirs) if self.asked.is_some() => {
+                if theirs.lone_founder().is_none() || own.history().yields_to(theirs) {
+                    warn!("node {} belongs to a different cluster", from.node);
+                    return Verdict::Stop;
+                }
+                (self.excused, self.asked) = (Some(from.layout.founding), None);
+                Verdict::Ignore
+            }
+            // Gossip will follow, and only gossip tells the sender's address.
+            _ => Verdict::Ignore,
+        }
+    }
+
+    /// Removes from an outgoing message whatever could affect another cluster. Returns false if nothing is left.
+    pub fn censor(&self, send: &mut Send, look: Look) -> bool {
+        let address = match &send.to {
+            Target::Address(address) => Some(address),
+            Target::Node(node) => look.view().card(*node).map(|card| &card.address),
+        };
+        if address.is_some_and(|address| self.cleared.contains(address)) {
+            return true;
+        }
+        match &send.message {
+            Message::Gossip(gossip) | Message::Attested(gossip, _) => {
+                send.message = Message::Gossip(Box::new(probe(gossip)));
+                true
+            }
+            Message::Layouts(_) | Message::Decision(_) | Message::Notices(_) => false,
+            // In a large cluster, requests cannot wait for gossip with each replica.
+            _ => self.at_home.is_some(),
+        }
+    }
+
+    fn lift(&mut self) {
+        let Some(marker) = core::mem::take(self).marker else { return };
+        // A disk that hangs must not block the node's thread.
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = fs::remove_file(&marker) {
+                warn!("cannot delete {}: {error}", marker.display());
+            }
+        });
+    }
+}
+
+/// Returns gossip that only asks for a reply. Its sender does not apply for membership, and any heartbeat outdates it.
+fn probe(gossip: &Gossip) -> Gossip {
+    let standing = Standing { join: Join::Manual, sweep: Default::default(), ..gossip.sender.standing };
+    let sender = News { heartbeat: 0, standing, ..gossip.sender.clone() };
+    Gossip { wants_reply: true, ..Gossip::of(sender, gossip.layout) }
+}

@@ -1,0 +1,75 @@
+use std::fs;
+
+use kvsim::real::host::quarantine::MARKER;
+
+use crate::backup::{back_up, replace};
+use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, refused};
+
+fn pair(scratch: &Scratch) -> [Node; 2] {
+    let ports = free_ports(4);
+    [0, 1].map(|at| {
+        let name = format!("node = 'n{at}'");
+        Node::new(scratch.0.join(format!("n{at}")), ports[at], ports[2 + at], &ports[2..], &name)
+    })
+}
+
+fn found(nodes: &mut [Node], value: &str) {
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(|node| node.await_members(nodes.len() as u64));
+    nodes[0].connect().insist(&["SET", "key", value]);
+    nodes.iter().for_each(|node| await_value(node, value));
+}
+
+fn await_value(node: &Node, value: &str) {
+    eventually("the value", || held(&mut node.connect(), "key").contains(&value.into()).then_some(()));
+}
+
+fn wipe(node: &mut Node) {
+    node.kill();
+    fs::remove_dir_all(node.data()).expect("it exists");
+}
+
+fn assert_kept_apart(restored: &Node, running: &Node) {
+    for _ in 0..2 {
+        let output = refused(restored);
+        assert!(output.status.code() == Some(2) && format!("{output:?}").contains(MARKER), "{output:?}");
+    }
+    assert_eq!(running.info("layout"), 1);
+    assert!(!running.log().contains("dissolved"));
+    assert!(held(&mut running.connect(), "key").iter().all(|value| *value == Value::from("new")));
+}
+
+#[test]
+fn a_restored_node_stops_in_another_cluster_but_absorbs_an_empty_first_seed() {
+    let scratch = Scratch::new();
+    let (mut nodes, backup) = (pair(&scratch), scratch.0.join("backup"));
+    found(&mut nodes, "old");
+    back_up(&nodes[1], &backup);
+    nodes.iter_mut().for_each(wipe);
+    found(&mut nodes, "new");
+    replace(&mut nodes[1], &backup);
+    assert_kept_apart(&nodes[1], &nodes[0]);
+
+    wipe(&mut nodes[0]);
+    configure(&nodes[0], "founders = 2", "founders = 1");
+    nodes[0].start();
+    nodes[0].await_members(1);
+    nodes[1].start();
+    await_value(&nodes[0], "old");
+    eventually("the end of the quarantine", || (!nodes[1].data().join(MARKER).exists()).then_some(()));
+}
+
+#[test]
+fn the_backup_of_a_lone_node_does_not_merge_with_another_lone_node() {
+    let (scratch, ports) = (Scratch::new(), free_ports(4));
+    let mut nodes = [0, 2].map(|at| {
+        Node::new(scratch.0.join(format!("n{at}")), ports[at], ports[at + 1], &[ports[at + 1]], "")
+    });
+    found(&mut nodes[..1], "old");
+    found(&mut nodes[1..], "new");
+    let backup = scratch.0.join("backup");
+    back_up(&nodes[0], &backup);
+    replace(&mut nodes[0], &backup);
+    configure(&nodes[0], "seeds = [", &format!("seeds = ['{}', ", nodes[1].peer));
+    assert_kept_apart(&nodes[0], &nodes[1]);
+}
