@@ -221,6 +221,32 @@ fn a_node_warns_of_its_expired_certificate_and_clients_refuse_it_until_it_is_ren
 }
 
 #[test]
+fn a_valid_certificate_is_replaced_only_by_a_valid_one() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.sign("node");
+    let (mut node, address) = node(&scratch, &authority, "password = 'p'");
+    node.start();
+    node.connect();
+    let await_log = |text: &str| {
+        eventually(text, || {
+            authority.connect(address, None).expect("a valid certificate");
+            log(&node).contains(text).then_some(())
+        });
+    };
+    // This certificate ends before it begins, like one from `openssl x509 -days -1`.
+    authority.sign_until("node", 1);
+    await_log("node.crt has expired");
+    let check = run(&["config", "check", node.folder.join("node.toml").to_str().expect("valid UTF-8")]);
+    assert!(String::from_utf8_lossy(&check.stderr).contains("node.crt has expired"), "{check:?}");
+
+    let (mut early, now) = (this_machine(), UNIX_EPOCH.elapsed().expect("the clock is set"));
+    early.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(now.as_secs() + 2);
+    authority.issue("node", &early);
+    await_log("will receive the updated certificate");
+}
+
+#[test]
 fn all_tools_can_use_tls() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");

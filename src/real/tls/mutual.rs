@@ -106,7 +106,9 @@ pub fn explained(error: io::Error) -> io::Error {
     let text = match cause {
         Error::InvalidCertificate(why) => {
             let problem = match why {
-                CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => TIME,
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYetContext { .. } => TIME,
                 CertificateError::UnknownIssuer | CertificateError::BadSignature => AUTHORITY,
                 CertificateError::InvalidPurposeContext { .. } => USAGE,
                 CertificateError::NotValidForNameContext { .. } => NAMELESS,

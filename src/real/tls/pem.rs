@@ -231,11 +231,15 @@ impl Credentials {
     /// Logs a warning if the certificate is not currently valid. `others` names the parties that receive the
     /// certificate.
     pub fn warn_if_outdated(&self, others: &str) {
-        let chain = self.certificate.certificates().ok();
-        if let Some(outdated) = chain.and_then(|chain| outdated(&chain[0], UnixTime::now())) {
-            let path = self.certificate.path.display();
-            warn!("the certificate in {path} {outdated}: {others} will refuse it");
+        if let Some(why) = self.outdated() {
+            warn!("{why}: {others} will refuse it");
         }
+    }
+
+    /// Describes why the certificate is not currently valid, or returns `None` if it is.
+    pub fn outdated(&self) -> Option<String> {
+        let why = outdated(&self.certificate.certificates().ok()?[0], UnixTime::now())?;
+        Some(format!("the certificate in {} {why}", self.certificate.path.display()))
     }
 }
 
@@ -263,7 +267,10 @@ fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static 
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => Some("has expired"),
+        // `Expired` stands for a validity period that ends before it begins.
+        Err(Error::InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. },
+        )) => Some("has expired"),
         Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
             Some("is not yet valid")
         }

@@ -52,7 +52,14 @@ impl<S: Settings> Renewed<S> {
         let content = files.read()?;
         let settings = derive(&content)?;
         content.warn_if_outdated(S::OTHERS);
-        let loaded = Loaded { files, seen: Instant::now(), settings, content: Ok(content) };
+        let loaded = Loaded {
+            files,
+            seen: Instant::now(),
+            settings,
+            content: Ok(content.clone()),
+            in_use: content,
+            is_deferred: false,
+        };
         Ok(Renewed { loaded: Arc::new(Mutex::new(loaded)), queues: Arc::default() })
     }
 
@@ -102,6 +109,10 @@ struct Loaded<S> {
     /// previous ones.
     content: Result<Credentials, PemError>,
     settings: S,
+    /// The contents from which `settings` was derived.
+    in_use: Credentials,
+    /// Whether `content` was put aside because of its dates. It may become valid without changing.
+    is_deferred: bool,
 }
 
 impl<S: Settings> Loaded<S> {
@@ -117,14 +128,25 @@ impl<S: Settings> Loaded<S> {
     /// Replaces the settings if the files have changed. Logs a single warning if the new files cannot be used.
     fn reload(&mut self) {
         let content = self.files.read();
-        if content == self.content {
+        let has_changed = content != self.content;
+        if !has_changed && !self.is_deferred {
             return;
         }
         self.content = content;
+        // If the certificate in use is outdated too, there is nothing to protect, and new authorities must still apply.
+        let outdated = self.content.as_ref().ok().and_then(Credentials::outdated);
+        let outdated = outdated.filter(|_| self.in_use.outdated().is_none());
+        self.is_deferred = outdated.is_some();
+        if let Some(why) = outdated {
+            if has_changed {
+                warn!("{} will keep receiving the previous certificate: {why}", S::OTHERS);
+            }
+            return;
+        }
         let content = self.content.as_ref().map_err(Clone::clone);
         match content.and_then(|content| Ok((self.settings.renew(content)?, content))) {
             Ok((settings, content)) => {
-                self.settings = settings;
+                (self.settings, self.in_use) = (settings, content.clone());
                 info!(
                     "new {} will receive the updated certificate from {}",
                     S::OTHERS,
