@@ -198,6 +198,8 @@ pub fn main() -> ExitCode {
     match log_filter() {
         Ok(filter) => {
             let lines = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
+            // Reporting a failed write would panic once the terminal has been closed.
+            let lines = lines.log_internal_errors(false);
             tracing_subscriber::registry().with(filter).with(lines).init();
         }
         Err(complaint) => {

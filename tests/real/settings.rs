@@ -97,3 +97,14 @@ fn a_member_keeps_its_host_while_its_process_has_another_members_data() {
     let mut client = restart_with(&mut node, "members = 1", "");
     assert_eq!(status(&mut client)["members"][0]["host"], node.peer.to_string());
 }
+
+#[test]
+fn a_node_survives_sighup_and_says_what_needs_a_restart() {
+    let (scratch, ports) = (Scratch::new(), free_ports(2));
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    node.start();
+    node.await_members(1);
+    node.signal("-HUP");
+    crate::kit::eventually("a message", || node.log().contains("need a restart").then_some(()));
+    assert_eq!(node.terminate().code(), Some(0));
+}

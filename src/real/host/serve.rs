@@ -24,7 +24,7 @@ use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
-use crate::real::host::{clock, descriptors, first_seed, folder};
+use crate::real::host::{clock, descriptors, first_seed, folder, signal};
 use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
@@ -51,6 +51,7 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
+        signal::survive_hangups()?;
         let process = Process::start(config).await?;
         let data = absolute(&config.data)?;
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");

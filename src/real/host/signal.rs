@@ -1,11 +1,11 @@
-//! The signals that stop the process.
+//! The signals that the process handles.
 
 use std::io::Read;
 use std::thread;
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
-use tracing::warn;
+use tracing::{info, warn};
 
 /// Waits for SIGTERM, SIGINT or, if `until_eof` is true, EOF on standard input.
 pub async fn stop(until_eof: bool) {
@@ -15,6 +15,21 @@ pub async fn stop(until_eof: bool) {
         () = of(SignalKind::interrupt()) => {}
         Ok(()) = eof => {}
     }
+}
+
+/// Keeps SIGHUP, which many tools send to request a reload, from killing the process. `kvnode dev` must not call this
+/// function: it has to end with its terminal, and its nodes then stop because their input ends.
+pub fn survive_hangups() -> std::io::Result<()> {
+    let mut hangups = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            info!(
+                "ignoring SIGHUP: TLS certificates, keys and authorities are reloaded automatically; all other \
+                 settings, including passwords and secrets, need a restart"
+            );
+        }
+    });
+    Ok(())
 }
 
 async fn of(kind: SignalKind) {
