@@ -47,6 +47,8 @@ pub fn replace(node: &mut Node, backup: &Path) {
     fs::remove_dir_all(node.data()).expect("it exists");
     let output = restore(node, backup);
     assert!(output.status.success(), "{output:?}");
+    let source = format!("address {}, time 2", node.peer);
+    assert!(String::from_utf8_lossy(&output.stdout).contains(&source), "{output:?}");
 }
 
 fn set(client: &mut Client, key: &str, value: &str) {
@@ -318,4 +320,20 @@ fn only_the_owner_can_read_data_and_backups() {
     node.kill();
     assert_private(&node.data());
     assert_private(&backup);
+}
+
+#[test]
+fn a_backup_warns_if_the_node_is_no_member_or_members_are_down() {
+    let (scratch, ports) = (Scratch::new(), free_ports(4));
+    let [mut one, mut two] = [0, 1]
+        .map(|at| Node::new(scratch.0.join(format!("n{at}")), ports[at], ports[2 + at], &ports[2..], ""));
+    one.start();
+    assert_eq!(one.info("layout"), 0);
+    let warning = |name: &str| back_up(&one, &scratch.0.join(name))["warning"].to_string();
+    assert!(warning("early").contains("not a member"));
+    two.start();
+    one.await_members(2);
+    two.kill();
+    eventually("the failure to be detected", || one.log().contains("members are down").then_some(()));
+    assert!(warning("late").contains("members are down"));
 }

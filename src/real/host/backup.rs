@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileKind, FileName, read_all};
+use crate::node::look::Look;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::Answer;
@@ -30,6 +31,10 @@ pub struct Moment {
     pub growing: Vec<(String, u64)>,
     /// The names of the small files, with their Base64-encoded contents.
     pub small: Vec<(String, String)>,
+    /// The member's peer address. Older builds send neither this field nor the next.
+    pub address: Option<String>,
+    /// Why a backup taken now may lack acknowledged writes.
+    pub warning: Option<String>,
 }
 
 impl Moment {
@@ -41,12 +46,29 @@ impl Moment {
 }
 
 /// Returns this member's line in the reply to `KV.BACKUP`.
-pub fn describe(disk: &mut Impatient) -> Answer {
+pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
     let text = disk.settled().and_then(moment).map_err(|error| error.to_string()).and_then(|moment| {
+        let moment =
+            Moment { address: Some(look.config().address.to_string()), warning: warning(look), ..moment };
         // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
     });
     text.map_or_else(|error| Answer::Refused(std::format!("ERR {error}")), Answer::Info)
+}
+
+fn warning(look: Look) -> Option<String> {
+    let me = look.view().own_news().card.node;
+    let Some(placement) = look.placement().filter(|placement| placement.member(me).is_some()) else {
+        return Some("this node is not a member of a cluster, so its backup may hold no keys".into());
+    };
+    let down = look.down().filter(|&node| placement.member(node).is_some());
+    let down: Vec<String> = down.map(|node| node.to_string()).collect();
+    let cause = match down.is_empty() {
+        false => std::format!("members are down ({})", down.join(" ")),
+        true if look.hints() > 0 => "hints are pending".into(),
+        true => return None,
+    };
+    Some(cause + ", so a set of backups can miss writes that only hints hold: back up all nodes again later")
 }
 
 fn moment(disk: &mut RealDisk) -> Result<Moment, DiskError> {

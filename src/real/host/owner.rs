@@ -268,7 +268,7 @@ impl Owner {
                 input.and_then(|input| self.step(input))
             }
             Event::Backup { ticket } => {
-                ticket.answer(backup::describe(&mut self.disk));
+                ticket.answer(backup::describe(&mut self.disk, self.node.look()));
                 None
             }
             Event::Stopping => self.step(Input::Stopping),

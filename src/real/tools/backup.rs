@@ -10,6 +10,7 @@
 
 pub mod files;
 pub mod inventory;
+pub mod source;
 mod target;
 
 use std::collections::BTreeSet;
@@ -37,6 +38,7 @@ use crate::real::host::disk::{LOCK, RealDisk, create_private};
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::Inventory;
+use crate::real::tools::backup::source::Source;
 use crate::real::tools::backup::target::Target;
 use crate::real::tools::data::ReadOnly;
 use crate::real::tools::findings;
@@ -62,21 +64,34 @@ pub fn run(node: &Remote, target: &Path, salvages: bool, as_json: bool) -> io::R
     // The check precedes the creation of any directory, because even an empty one would prevent the restart.
     check_outside(&before, target)?;
     place.fill(|partial| copy_members(node, &before, partial, salvages))?;
-    report(target, true, salvages.then_some(SALVAGED), as_json)
+    let warning = before.iter().find_map(|moment| moment.warning.as_deref());
+    report(target, Made::Backup { warning }, salvages.then_some(SALVAGED), as_json)
+}
+
+/// The kind of copy that a command has made.
+#[derive(Debug)]
+pub enum Made<'a> {
+    Backup { warning: Option<&'a str> },
+    Restore(Source),
 }
 
 /// Returns the summary to print for a copy. `doubt` is the reason why the copy cannot be called verified, if any.
-pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool) -> io::Result<String> {
+pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
     for member in folder::of_members(target)? {
         found.extend(look(&member, false)?.files);
     }
     let (files, bytes) = (found.len(), found.iter().map(|(_, bytes)| bytes).sum::<u64>());
     let (layout, is_changing) = layout_of(target)?;
+    let (warning, source) = match made {
+        Made::Backup { warning } => (warning, None),
+        Made::Restore(source) => (None, Some(source)),
+    };
+    let warning = doubt.into_iter().chain(warning).map(String::from).reduce(|one, other| one + "; " + &other);
     if as_json {
         let report = json!({
-            "folder": target, "files": files, "bytes": bytes, "verified": doubt.is_none(), "warning": doubt,
-            "layout": layout, "changing": is_changing,
+            "folder": target, "files": files, "bytes": bytes, "verified": doubt.is_none(), "warning": warning,
+            "layout": layout, "changing": is_changing, "source": source,
         });
         return Ok(report.to_string());
     }
@@ -85,7 +100,7 @@ pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool
             "WARNING: data was moving between nodes, so do not use this backup to restore a whole cluster"
                 .into()
         }
-        false if !is_backup => {
+        false if source.is_some() => {
             "Start the node to complete the restore. If other nodes have lost their data too, stop and restore them \
              all before you start any"
                 .into()
@@ -95,10 +110,10 @@ pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool
         }
     };
     let size = format!("{}: {files} files, {bytes} bytes", target.display());
-    Ok(match doubt {
-        None => format!("{size}, verified, layout {layout}\n{advice}."),
-        Some(doubt) => format!("{size}, layout {layout}\nWARNING: {doubt}.\n{advice}."),
-    })
+    let verified = if doubt.is_none() { ", verified" } else { "" };
+    let source = source.map(|source| format!("{source}.\n")).unwrap_or_default();
+    let warning = warning.map(|warning| format!("WARNING: {warning}.\n")).unwrap_or_default();
+    Ok(format!("{size}{verified}, layout {layout}\n{source}{warning}{advice}."))
 }
 
 /// Returns the version of the newest layout in a copy (zero if there is none), and whether any member of the copy still
@@ -172,7 +187,7 @@ fn copy_members(node: &Remote, before: &[Moment], partial: &Path, salvages: bool
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
     folder::of_members(partial)?.iter().try_for_each(|member| finish(member, salvages))?;
-    Inventory::take(partial)?.save(partial)
+    Inventory::take(partial, before.first().and_then(|moment| moment.address.clone()))?.save(partial)
 }
 
 /// Copies the data directory of the member at `index`.

@@ -19,7 +19,8 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::{folder, quarantine};
 use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::{Inventory, SALVAGE};
-use crate::real::tools::backup::{SALVAGED, layout_of, report, verify};
+use crate::real::tools::backup::source::Source;
+use crate::real::tools::backup::{Made, SALVAGED, layout_of, report, verify};
 use crate::real::tools::data::ReadOnly;
 
 const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup, or pass \
@@ -79,7 +80,8 @@ pub fn run(
         restore_identity(member, disk, series_since(taken, config))?;
     }
     let doubt = inventory.is_none().then(|| doubt(members.len(), configs.len()));
-    report(&config.data, false, doubt.as_deref().or(salvages.then_some(SALVAGED)), as_json)
+    let made = Made::Restore(Source::of(backup, inventory.as_ref()));
+    report(&config.data, made, doubt.as_deref().or(salvages.then_some(SALVAGED)), as_json)
 }
 
 /// Returns a generous estimate of the number of write series that the cluster may have begun since `taken`. Each sweep

@@ -29,6 +29,8 @@ pub const SALVAGE: &str = "If there is no other, delete the backup's inventory.j
 pub struct Inventory {
     /// The time at which the backup was taken. Copying a backup changes the times of its files.
     pub taken: SystemTime,
+    /// The peer address of the node that was backed up. Older releases did not record it.
+    pub address: Option<String>,
     /// The files of each member of the process, by name.
     members: Vec<BTreeMap<String, Entry>>,
 }
@@ -41,7 +43,7 @@ struct Entry {
 
 impl Inventory {
     /// Lists what `backup` contains now.
-    pub fn take(backup: &Path) -> io::Result<Inventory> {
+    pub fn take(backup: &Path, address: Option<String>) -> io::Result<Inventory> {
         let list = |member: &PathBuf| {
             let entry = |file: FileName| {
                 let path = path_of(member, file);
@@ -51,6 +53,7 @@ impl Inventory {
         };
         Ok(Inventory {
             taken: SystemTime::now(),
+            address,
             members: folder::of_members(backup)?.iter().map(list).collect::<io::Result<_>>()?,
         })
     }
