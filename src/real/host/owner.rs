@@ -99,7 +99,7 @@ impl fmt::Display for Ended {
                  or is meant to replace it, keep its data directory and stop the other process first. To run both, \
                  start the copy with an empty data directory and its own `node` setting",
             ),
-Ended::Misplaced => f.write_str(quarantine::ADVICE),
+            Ended::Misplaced => f.write_str(quarantine::ADVICE),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
         }
     }
