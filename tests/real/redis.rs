@@ -100,6 +100,7 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     check(&mut a, AS_IN_REDIS);
 
     rejected_commands_change_nothing(&mut a);
+    refusals_are_logged_once(&nodes[0]);
     transactions_on_a_strong_key_are_isolated(&mut a, &mut b);
 
     // Key expiry takes effect on every node.
@@ -145,6 +146,15 @@ fn rejected_commands_change_nothing(client: &mut Client) {
     let members: Vec<String> = (0..600).map(|number| format!("{number:0500}")).collect();
     assert!(say(client, &format!("SADD d {}", members.join(" "))).starts_with("-UNKNOWN"));
     check(client, &[("FLUSHALL", "OK")]);
+}
+
+fn refusals_are_logged_once(node: &Node) {
+    let mut client = node.connect();
+    for _ in 0..2 {
+        assert!(say(&mut client, "WATCH k").starts_with("-UNSUPPORTED"));
+    }
+    let logged = |text| eventually(text, || (node.log().matches(text).count() == 1).then_some(()));
+    logged("unsupported use of WATCH");
 }
 
 fn transactions_on_a_strong_key_are_isolated(a: &mut Client, b: &mut Client) {

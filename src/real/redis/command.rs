@@ -53,9 +53,10 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
         None => unknown(&name(), args),
     };
     let admitted = action.and_then(|action| admit(&action, user).map(|()| action));
-    admitted
-        .inspect_err(|error| log_refusal(args[0], error))
-        .unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+    if let Err(error) | Ok(Action::Watch(Err(error))) = &admitted {
+        log_refusal(args[0], error);
+    }
+    admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
 }
 
 /// Warns the first time that each command is refused as unsupported. Some libraries hide the error and fall back to

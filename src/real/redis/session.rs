@@ -307,7 +307,10 @@ impl Session {
             (Action::Reset, _) => self.reset(),
             (Action::Transaction(step), _) => return self.transact(step),
             (Action::Watch(_), Some(_)) => self.done(Value::error("ERR WATCH inside MULTI is not allowed")),
-            (Action::Watch(Err(error)), None) => self.done(Value::Error(error)),
+            (Action::Watch(Err(error)), None) => {
+                self.watches.refuse();
+                self.done(Value::Error(error));
+            }
             (Action::Watch(Ok(keys)), None) => return self.watch(keys),
             (Action::Unwatch, Some(transaction)) => {
                 let reply = transaction.add(Action::okay(), words, bytes);

@@ -45,9 +45,16 @@ pub struct Watches {
     held: usize,
     /// The context of each register at the time of `WATCH`.
     contexts: Arc<Mutex<BTreeMap<Bytes, Bytes>>>,
+    /// Whether a `WATCH` was refused. A client that pipelines it may not notice, and must not commit unguarded.
+    is_refused: bool,
 }
 
 impl Watches {
+    /// Makes the next transaction fail.
+    pub fn refuse(&mut self) {
+        self.is_refused = true;
+    }
+
     pub fn held(&self) -> usize {
         self.held
     }
@@ -56,6 +63,7 @@ impl Watches {
     pub fn add(&mut self, keys: Vec<Bytes>) -> Task {
         if self.keys.len() + keys.iter().filter(|key| !self.keys.contains(*key)).count() > WATCHED_MAX {
             let error = format!("ERR a client can watch at most {WATCHED_MAX} keys: send UNWATCH first");
+            self.refuse();
             return Task::new(None, Vec::new(), |_| ready(Err(error)));
         }
         self.keys.extend(keys.iter().cloned());
@@ -156,6 +164,13 @@ impl Transaction {
     ///
     /// Unless the caller holds the turns for all keys, each command takes its own.
     pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
+        if watches.is_refused {
+            return Err(format!(
+                "EXECABORT nothing was run, because an earlier WATCH on this connection was refused: a client can \
+                 watch up to {WATCHED_MAX} keys that begin with {}",
+                self.strong
+            ));
+        }
         let watched = watches.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if watches.keys.iter().any(|key| !watched.contains_key(key)) {
             return Err("EXECABORT nothing was run, because a watched key could not be read".to_owned());

@@ -1,5 +1,7 @@
 //! Session tests. Each test plays the role of the node.
 
+mod strong;
+
 use super::*;
 use crate::base::few::Few;
 use crate::base::id::Slot;

@@ -1,0 +1,24 @@
+//! Session tests for transactions and scripts on strong keys.
+
+use super::*;
+
+/// Sends commands, which are separated by semicolons, and lets their tasks start.
+async fn send(session: &mut Session, lines: &str) {
+    let input = format!("{lines};").replace(';', "\r\n");
+    assert_eq!(session.feed(input.as_bytes(), 0), input.len());
+    tokio::task::yield_now().await;
+}
+
+#[tokio::test]
+async fn a_refused_watch_fails_the_next_transaction() {
+    let mut bench = Bench::new();
+    send(&mut bench.session, "WATCH k;MULTI;SET k v;EXEC").await;
+    assert!(bench.asked().is_empty());
+    bench.hear().await;
+    assert!(bench.output().contains("-EXECABORT nothing was run, because an earlier WATCH"));
+    for before in ["PING", "WATCH k;UNWATCH", "WATCH k;MULTI;DISCARD", "WATCH k;RESET"] {
+        send(&mut bench.session, &format!("{before};MULTI;PING;EXEC")).await;
+        bench.hear().await;
+        assert!(bench.output().ends_with("*1\r\n+PONG\r\n"), "{before}");
+    }
+}
