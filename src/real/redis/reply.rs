@@ -170,15 +170,24 @@ fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
     }
 }
 
+/// Warns the first time that a write is refused for each reason that a retry does not remove. Some cache libraries hide
+/// the error and go on serving old values.
+fn log_refusal(why: &Rejection) {
+    static LONG: Once = Once::new();
+    static FULL: Once = Once::new();
+    let (once, advice) = match why {
+        Rejection::ValueLength { .. } => (&LONG, "; raise limits.value_max if clients need larger values"),
+        Rejection::Large { .. } => (&FULL, "; split large sets and hashes, or raise limits.value_max"),
+        _ => return,
+    };
+    once.call_once(|| warn!("refused a write: {why}{advice}"));
+}
+
 /// Returns the error message for `outcome`. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied.
 /// After `UNKNOWN`, the write may already have been applied, or may still be applied later.
 pub fn error(outcome: &Outcome) -> String {
-    if let Outcome::Rejected(why @ Rejection::ValueLength { .. }) = outcome {
-        // Some cache libraries hide the error and go on serving the key's old value.
-        static WARNED: Once = Once::new();
-        WARNED.call_once(|| {
-            warn!("refused a write: {why}; raise limits.value_max if clients need larger values");
-        });
+    if let Outcome::Rejected(why) = outcome {
+        log_refusal(why);
     }
     match outcome {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
