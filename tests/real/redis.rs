@@ -156,6 +156,7 @@ fn refusals_are_logged_once(node: &Node) {
     let logged = |text| eventually(text, || (node.log().matches(text).count() == 1).then_some(()));
     logged("unsupported use of WATCH");
     logged("refused a write: the total size");
+    logged("refused a write: a strong key");
 }
 
 fn transactions_on_a_strong_key_are_isolated(a: &mut Client, b: &mut Client) {

@@ -9,6 +9,7 @@ use foldhash::fast::RandomState;
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::node::request::Request;
+use crate::ring::strong::StrongPrefixes;
 
 /// The approximate memory that a parsed command needs for each key, in bytes, excluding the key's text.
 pub const KEY_OVERHEAD: usize = size_of::<Request>() + size_of::<Touch>();
@@ -22,6 +23,11 @@ pub struct Touch {
 }
 
 impl Touch {
+    /// Returns whether this is a write to a strong key.
+    pub fn writes_strong(&self, strong: &StrongPrefixes) -> bool {
+        self.writes && self.key().is_some_and(|key| strong.cover(key))
+    }
+
     pub fn read(key: &Bytes) -> Touch {
         Touch { key: Some(key.clone()), writes: false }
     }

@@ -175,9 +175,11 @@ fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
 fn log_refusal(why: &Rejection) {
     static LONG: Once = Once::new();
     static FULL: Once = Once::new();
+    static STRONG: Once = Once::new();
     let (once, advice) = match why {
         Rejection::ValueLength { .. } => (&LONG, "; raise limits.value_max if clients need larger values"),
         Rejection::Large { .. } => (&FULL, "; split large sets and hashes, or raise limits.value_max"),
+        Rejection::Register => (&STRONG, ""),
         _ => return,
     };
     once.call_once(|| warn!("refused a write: {why}{advice}"));

@@ -9,15 +9,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::node::request::{Outcome, Rejection};
 use crate::real::redis::action::Action;
 use crate::real::redis::budget::Charge;
 use crate::real::redis::change::change;
 use crate::real::redis::command::interpret;
+use crate::real::redis::commands::{hashes, sets};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::{KEY_OVERHEAD, Touch};
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::pending::{REPLY_MAX, fitted};
 use crate::real::redis::perform::{perform, touches};
+use crate::real::redis::reply;
 use crate::real::redis::resp::{self, Value};
 use crate::real::redis::task::Task;
 use crate::real::redis::turns::Turns;
@@ -118,6 +121,12 @@ impl Transaction {
         self.has_scripts |= words.first().is_some_and(|name| is(name, "EVAL") || is(name, "SCRIPT"));
         let error = match action {
             Action::Reply(Value::Error(error)) => error,
+            // By the time the node rejected the write, a preceding `DEL` would already have been applied.
+            _ if is_for_set_or_hash(words)
+                && touches(&action).iter().any(|touch| touch.writes_strong(&self.strong)) =>
+            {
+                reply::error(&Outcome::Rejected(Rejection::Register))
+            }
             _ if self.queue.len() == COMMANDS_MAX || self.bytes > BYTES_MAX => {
                 format!("ERR a transaction can have at most {COMMANDS_MAX} commands and {BYTES_MAX} bytes")
             }
@@ -225,6 +234,17 @@ impl Transaction {
         }
         Ok(Value::Array(replies))
     }
+}
+
+/// Returns whether `words` is a set or hash command, possibly inside `KV.WITH`.
+fn is_for_set_or_hash(words: &[&[u8]]) -> bool {
+    let name = match words {
+        [name, rest @ ..] if is(name, "KV.WITH") => rest.iter().skip_while(|word| !is(word, "DO")).nth(1),
+        _ => words.first(),
+    };
+    let mut names =
+        sets::TABLE.iter().chain(hashes::TABLE).map(|spec| spec.name).chain(["KV.HSADD", "KV.HSREM"]);
+    name.is_some_and(|name| names.any(|known| is(name, known)))
 }
 
 /// Returns what a transaction keeps of a reply, and charges for it. The transaction of an evicted connection continues,

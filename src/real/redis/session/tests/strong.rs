@@ -22,3 +22,16 @@ async fn a_refused_watch_fails_the_next_transaction() {
         assert!(bench.output().ends_with("*1\r\n+PONG\r\n"), "{before}");
     }
 }
+
+#[tokio::test]
+async fn a_set_or_hash_write_to_a_strong_key_aborts_its_transaction() {
+    let mut bench = Bench::new();
+    for line in ["hset strong:k a 1", "SUNIONSTORE strong:k s", "KV.WITH W 1 DO SADD strong:k m"] {
+        send(&mut bench.session, &format!("MULTI;DEL strong:k;{line};EXEC")).await;
+        let told = bench.output();
+        assert!(told.contains("-REJECTED a strong key") && told.contains("-EXECABORT"), "{line}: {told}");
+        assert!(bench.asked().is_empty());
+    }
+    send(&mut bench.session, "MULTI;HGET strong:k a;SUNIONSTORE s strong:k").await;
+    assert_eq!(bench.output(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
+}
