@@ -163,6 +163,8 @@ fn transactions_on_a_strong_key_are_isolated(a: &mut Client, b: &mut Client) {
     // A transaction with `WATCH` fails unless it runs as a single update.
     check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK"), ("INCR strong:n", "QUEUED")]);
     check(a, &[("EXPIRE strong:n 100 NX", "QUEUED"), ("EXEC", "[:1 :1]")]);
+    check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK")]);
+    check(a, &[("EVAL return(redis.call('incr',KEYS[1])) 1 strong:n", "QUEUED"), ("EXEC", "[:2]")]);
     check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK"), ("PING", "QUEUED")]);
     check(b, &[("DEL strong:n", ":1")]);
     assert!(!say(a, "EXEC").contains("PONG"), "the watched key has changed");

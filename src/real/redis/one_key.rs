@@ -73,7 +73,11 @@ impl OneKey {
                 Ok(Value::Bulk(strings::part(&old, integer(start)?, integer(end)?).into()))
             }
             ("SET", [value, options @ ..]) => self.set(value, options),
-            ("MSET", [value]) => self.set(value, &[]),
+            ("MSET", [earlier @ .., value])
+                if earlier.chunks(2).all(|pair| pair.get(1) == Some(&&*self.key)) =>
+            {
+                self.set(value, &[])
+            }
             ("SETNX", [value]) => Ok(Value::Integer((self.set(value, &[b"NX"])? != Value::Null).into())),
             ("SETEX", [time, value]) => self.set(value, &[b"EX", time]),
             ("PSETEX", [time, value]) => self.set(value, &[b"PX", time]),

@@ -14,7 +14,7 @@ use crate::real::redis::action::Action;
 use crate::real::redis::budget::Charge;
 use crate::real::redis::change::change;
 use crate::real::redis::command::interpret;
-use crate::real::redis::commands::{hashes, sets};
+use crate::real::redis::commands::{hashes, scripts, sets};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::{KEY_OVERHEAD, Touch};
 use crate::real::redis::one_key::OneKey;
@@ -203,7 +203,7 @@ impl Transaction {
                 return Err(ONE_CHANGE.to_owned());
             }
             let commands: Vec<Step> = self.queue.iter().map(Step::of).collect();
-            let work = |copy| ready(apply(&commands, copy, &charge));
+            let work = |copy| apply(&commands, copy, &handle, &charge);
             match change(&handle, &key, watched.get(&key), work).await {
                 // The commands cannot be combined into a single update. A client that did not use `WATCH` might not
                 // need isolation, so each command runs separately.
@@ -276,7 +276,12 @@ impl Step {
 
 /// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in a register
 /// update.
-fn apply(commands: &[Step], mut copy: OneKey, charge: &Charge) -> Result<(Vec<Value>, OneKey), String> {
+async fn apply(
+    commands: &[Step],
+    mut copy: OneKey,
+    node: &Handle,
+    charge: &Charge,
+) -> Result<(Vec<Value>, OneKey), String> {
     let (mut replies, mut room) = (Vec::with_capacity(commands.len()), REPLIES_MAX);
     for command in commands {
         let words = match command {
@@ -286,6 +291,12 @@ fn apply(commands: &[Step], mut copy: OneKey, charge: &Charge) -> Result<(Vec<Va
             }
             Step::Call(words) if words.is_empty() => {
                 return Err("UNSUPPORTED a keyless command cannot be part of an update".to_owned());
+            }
+            Step::Call(words) if is(&words[0], "EVAL") || is(&words[0], "EVALSHA") => {
+                let (reply, changed) = scripts::apply(node, words, copy).await?;
+                copy = changed;
+                replies.push(kept(reply, &mut room, charge));
+                continue;
             }
             Step::Call(words) => words.iter().map(|word| &**word).collect::<Vec<&[u8]>>(),
         };

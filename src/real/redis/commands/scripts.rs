@@ -12,6 +12,7 @@ use crate::real::redis::commands::numbers::count;
 use crate::real::redis::commands::{owned, wrong_number};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
+use crate::real::redis::one_key::OneKey;
 use crate::real::redis::options::Taker;
 use crate::real::redis::perform::perform;
 use crate::real::redis::resp::Value;
@@ -93,6 +94,22 @@ fn run(
             Ok(reply.await?.unwrap_or(Value::Null))
         }
     })))
+}
+
+/// Runs a queued `EVAL` or `EVALSHA` on a transaction's copy of its key. A script's own error becomes its reply and
+/// undoes only its own changes. Fails if the node cannot run the script now.
+pub async fn apply(node: &Handle, words: &[Bytes], copy: OneKey) -> Result<(Value, OneKey), String> {
+    let [name, script, _count, _key, args @ ..] = words else { return Err(SEVERAL.to_owned()) };
+    let code = match is(name, "EVAL") {
+        true => node.server.scripts.add(script).map(|_| script.clone()),
+        false => node.server.scripts.find(script).ok_or_else(|| MISSING.to_owned()),
+    };
+    let (args, mut changed) = (args.to_vec(), copy.clone());
+    let run = move || match code.and_then(|code| lua::run(&code, &args, &mut changed)) {
+        Ok(reply) => Ok((reply, changed)),
+        Err(error) => Ok((Value::Error(error), copy)),
+    };
+    node.run_script(run).await
 }
 
 const MISSING: &str = "NOSCRIPT No matching script. Please use EVAL.";

@@ -35,3 +35,26 @@ async fn a_set_or_hash_write_to_a_strong_key_aborts_its_transaction() {
     send(&mut bench.session, "MULTI;HGET strong:k a;SUNIONSTORE s strong:k").await;
     assert_eq!(bench.output(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
 }
+
+#[tokio::test]
+async fn scripts_and_repeated_keys_do_not_split_a_transaction() {
+    for (line, reply, length) in [
+        ("MSET strong:k a strong:k abc", "+OK", 4),
+        (r#"EVAL "return redis.call('append', KEYS[1], ARGV[1])" 1 strong:k ab"#, ":3", 4),
+        (r#"EVAL "redis.call('del', KEYS[1]) redis.call('nope')" 1 strong:k"#, "-UNSUPPORTED", 2),
+        ("EVALSHA ffff 1 strong:k", "-NOSCRIPT", 2),
+    ] {
+        let mut bench = Bench::new();
+        send(&mut bench.session, &format!("MULTI;{line};APPEND strong:k x;EXEC")).await;
+        bench.output();
+        let one_change = async {
+            bench.next().await;
+            bench.next().await;
+            bench.hear().await;
+        };
+        tokio::time::timeout(Duration::from_secs(10), one_change).await.expect(line);
+        let told = bench.output();
+        assert!(told.starts_with(&format!("*2\r\n{reply}")), "{line}: {told}");
+        assert!(told.ends_with(&format!(":{length}\r\n")), "{line}: {told}");
+    }
+}
