@@ -199,7 +199,7 @@ impl Handle {
     async fn ask_together(&self, requests: Vec<Request>) -> Vec<Outcome> {
         let lanes = match self.has_turns {
             true => BTreeSet::new(),
-            false => Turns::shared_lanes(&requests, &self.server.inbox.strong()).collect(),
+            false => Turns::shared_lanes(&requests).collect(),
         };
         let _turns = self.server.turns.share(lanes).await;
         let writes: Vec<bool> = requests.iter().map(|request| request.command.is_write()).collect();

@@ -20,7 +20,6 @@ use crate::base::checksum::checksum;
 use crate::base::few::Few;
 use crate::node::request::Request;
 use crate::real::redis::keys::Touch;
-use crate::ring::strong::StrongPrefixes;
 
 /// The number of tables over which the locks are spread, so that threads rarely contend.
 const SHARDS: u64 = 64;
@@ -116,11 +115,10 @@ impl Turns {
         written.map(|key| checksum(0, key)).collect()
     }
 
-    /// Returns the lanes that single-step requests must share. A strong key needs none, because a multi-step command
-    /// notices any write to it and starts again.
-    pub fn shared_lanes(requests: &[Request], strong: &StrongPrefixes) -> impl Iterator<Item = Lane> {
-        let written =
-            requests.iter().filter(|request| request.command.is_write() && !strong.cover(&request.key));
+    /// Returns the lanes that single-step requests must share. On a strong key, a multi-step command notices any write
+    /// and starts again, so the turns are needed only to keep a stream of writes from starving it.
+    pub fn shared_lanes(requests: &[Request]) -> impl Iterator<Item = Lane> {
+        let written = requests.iter().filter(|request| request.command.is_write());
         written.map(|request| checksum(0, &request.key))
     }
 

@@ -58,3 +58,30 @@ async fn scripts_and_repeated_keys_do_not_split_a_transaction() {
         assert!(told.ends_with(&format!(":{length}\r\n")), "{line}: {told}");
     }
 }
+
+#[tokio::test]
+async fn an_increment_does_not_come_between_the_steps_of_a_transaction() {
+    let mut bench = Bench::new();
+    let (replies, _answers) = unbounded_channel();
+    let mut other = Session::new(bench.session.server.clone(), Default::default(), replies);
+    send(&mut bench.session, "MULTI;SET strong:k 1;EXEC").await;
+    send(&mut other, "INCR strong:k").await;
+    for _ in 0..2 {
+        bench.next().await;
+        assert!(bench.asked().is_empty());
+    }
+    bench.hear().await;
+    assert_eq!(bench.next().await, Bytes::from("strong:k"));
+}
+
+#[tokio::test]
+async fn a_script_waits_for_its_turn_no_longer_than_its_timeout() {
+    let mut bench = Bench::new();
+    let (replies, _answers) = unbounded_channel();
+    let mut stuck = Session::new(bench.session.server.clone(), Default::default(), replies);
+    send(&mut stuck, "EVAL return 1 strong:k").await;
+    send(&mut bench.session, "KV.DEFAULTS TIMEOUT 1;EVAL return 1 strong:k").await;
+    tokio::time::timeout(Duration::from_secs(10), bench.hear()).await.expect("the script gives up");
+    assert!(bench.output().contains(NO_TURN));
+    assert_eq!(bench.asked().len(), 1);
+}
