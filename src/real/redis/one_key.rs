@@ -42,8 +42,9 @@ impl OneKey {
             return if name == "TIME" { Ok(server::time()) } else { Err(unknown(&name)) };
         };
         if **key != *self.key {
+            // The argument is not necessarily a key, as in `SELECT 0`.
             return Err(format!(
-                "UNSUPPORTED an update of '{}' cannot access other keys, such as '{}'",
+                "UNSUPPORTED an update of '{}' can run only string commands on that key, not '{name} {}'",
                 quoted(&self.key),
                 quoted(key)
             ));

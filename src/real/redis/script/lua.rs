@@ -54,10 +54,11 @@ pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, Strin
         let has_code =
             text.split(' ').next().is_some_and(|word| word.len() > 2 && word == word.to_uppercase());
         if has_code { text.to_string() } else { format!("ERR {text}") }
-    })
+    })?
 }
 
-fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value> {
+/// The inner error is one that the script raised as a table. It reaches the client unchanged.
+fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result<Value, String>> {
     let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
     lua.set_memory_limit(MEMORY_MAX)?;
     lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(CHECK_EVERY), watchdog())?;
@@ -103,10 +104,10 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
             .into_function()?;
         // An error that is not caught inside Lua would lose the contents of a table such as `{err = "..."}`.
         match pcall.call(script)? {
-            (true, result) => from_lua(result, DEPTH_MAX, &mut Room::default()),
+            (true, result) => from_lua(result, DEPTH_MAX, &mut Room::default()).map(Ok),
             (false, LuaValue::Error(error)) => Err(*error),
             (false, LuaValue::Table(table)) => {
-                Err(Error::runtime(table.raw_get::<Option<String>>("err")?.unwrap_or("unknown error".into())))
+                Ok(Err(table.raw_get::<Option<String>>("err")?.unwrap_or("ERR unknown error".into())))
             }
             (false, error) => Err(Error::runtime(error.to_string()?)),
         }
@@ -308,7 +309,7 @@ mod tests {
             ("#!lua flags=no-writes\nreturn 1", "no-writes"),
             ("syntax error", "user_script"),
             ("1 + 1", "Error compiling script"),
-            ("error({err = 'MY error'})", "MY error"),
+            ("redis.call('select', 0)", "only string commands on that key, not 'SELECT 0'"),
             ("return unpack({}, 0, 2147483647)", "'unpack' would take too long"),
             ("return unpack({}, 0/0, '2147483647')", "'unpack' would take too long"),
             ("table.insert({}, -2^31, 1)", "'insert' would take too long"),
@@ -332,6 +333,11 @@ mod tests {
             let error = eval(code, Some("text"), &[]).0.expect_err(code);
             assert!(error.contains(told), "{code}: {error}");
         }
+    }
+
+    #[test]
+    fn an_error_raised_as_a_table_keeps_its_code() {
+        assert_eq!(eval("error({err = 'MY x'})", None, &[]).0, Err("MY x".into()));
     }
 
     #[test]
