@@ -301,8 +301,8 @@ impl Mechanisms {
     pub fn relocate(&mut self, before: &Placement, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
-        let series = replica.store.floor.series();
-        replica.store.floor.place(replica.completeness.complete_slots(series, ctx));
+        let slots = replica.completeness.slots_under(&replica.store.floor, ctx);
+        replica.store.floor.place(slots.into_iter());
         replica.store.record_floor(ctx.disk);
         repair.sweep.compare_again();
         repair.agreement.relocate();

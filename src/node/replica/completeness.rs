@@ -16,6 +16,7 @@ use crate::base::limits::SLOTS;
 use crate::disk::Disk;
 use crate::node::context::Context;
 use crate::node::identity::{Identity, Loss};
+use crate::node::replica::floor::Floor;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
 use crate::ring::layout::LayoutId;
@@ -152,15 +153,25 @@ impl Completeness {
 
     /// Returns the slots that a floor at `series` may cover: those that this node replicates and holds in full.
     pub fn complete_slots(&self, series: u32, ctx: &Context) -> impl Iterator<Item = Slot> {
+        self.held_slots(ctx).filter(move |&slot| self.is_proven(slot, series))
+    }
+
+    /// Returns the complete slots that this node replicates, including those in doubt.
+    fn held_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
         let runs = ctx
             .placement
             // A forced layout can reassign slots to a lost node after the node has deleted their data.
             .filter(|placement| !placement.layout().is_lost(ctx.me()))
             .into_iter()
             .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
-        runs.flatten()
-            .map(Slot)
-            .filter(move |&slot| self.is_complete(slot, ctx) && self.is_proven(slot, series))
+        runs.flatten().map(Slot).filter(move |&slot| self.is_complete(slot, ctx))
+    }
+
+    /// Returns the slots that the present `floor` may cover under a new layout. A doubt does not count against a slot
+    /// that the floor covers already: either a source has since proven the slot, or the doubt is about newer writes.
+    pub fn slots_under(&self, floor: &Floor, ctx: &Context) -> Vec<Slot> {
+        let is_proven = |&slot: &Slot| floor.of(slot) > 0 || self.is_proven(slot, floor.series());
+        self.held_slots(ctx).filter(is_proven).collect()
     }
 
     /// Returns the slots whose data this node has received from other replicas.
@@ -296,10 +307,17 @@ mod tests {
     }
 
     #[test]
+    fn a_doubt_keeps_the_floor_off_a_slot_but_does_not_withdraw_it() {
+        let complete = Completeness { unproven: Unproven::all(2), ..Completeness::default() };
+        let floor = Floor::new(2, [Slot(7)].into_iter());
+        assert_eq!(Bench::new(3).act(|_, ctx| complete.slots_under(&floor, ctx)), [Slot(7)]);
+    }
+
+    #[test]
     fn a_restart_never_extends_the_floor_beyond_its_record() {
         let (mut bench, mut complete) = (Bench::new(3), Completeness::default());
         bench.shared.identity.series = 3;
-        bench.replica.store.floor = crate::node::replica::floor::Floor::new(2, [Slot(7)].into_iter());
+        bench.replica.store.floor = Floor::new(2, [Slot(7)].into_iter());
         bench.act(|replica, ctx| complete.restore_floor(&mut replica.store, ctx));
         assert_eq!([7, 8].map(|slot| bench.replica.store.floor.of(Slot(slot))), [2, 0]);
         assert!(!complete.is_proven(Slot(8), 2) && complete.is_proven(Slot(8), 4));
