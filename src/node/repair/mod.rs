@@ -298,7 +298,8 @@ impl Repair {
         ctx: &mut Context,
     ) -> Option<Exchange> {
         let bytes = self.sent_pages.room(to, &part, ctx)?.min(ctx.config.limits.refetch_bytes);
-        let content = self.gather(part, bytes, shared, replica, ctx)?;
+        let mut content = self.gather(part, bytes, shared, replica, ctx)?;
+        list_missing(&mut content, replica, ctx);
         let layout = ctx.placement?.id().number();
         if replica.store.floor.series() == 0 {
             return Some(Exchange::Content { layout, content });
@@ -327,7 +328,10 @@ impl Repair {
         // A search for the keys of an empty slot would read the data around it.
         let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
         let is_sent = |slot| lacking.contains(slot) && may_have_keys(slot) && shared(slot);
-        let content = self.gather(described, bytes, &is_sent, replica, ctx)?;
+        let mut content = self.gather(described, bytes, &is_sent, replica, ctx)?;
+        // An incomplete slot under the floor lacks only newer writes, and this node may have the slot's last floor.
+        let mut floor = swept::claim(&content, asked.clone(), &lacking, &replica.store.floor);
+        list_missing(&mut content, replica, ctx);
         let content = Content { part, next: content.next.or(end), ..content };
         // This node has retired a layout that the recipient still has, and an empty slot would pass for a complete one.
         // Once the recipient has retired the layout too, it asks the remaining replicas again.
@@ -339,7 +343,6 @@ impl Repair {
         // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
             promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
-        let mut floor = swept::claim(&content, asked, &lacking, &replica.store.floor);
         floor.has_read_errors = content.may_pass && replica.store.engine.may_pass(ctx.disk);
         let page = TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() };
         let layout = ctx.placement?.id().number();
@@ -347,8 +350,7 @@ impl Repair {
     }
 
     /// Returns a page of about `bytes` bytes from a range. The page contains the local data for the `shared` slots and
-    /// lists the ranges that are damaged locally. While this node is rebuilding a lost disk, the page also lists the
-    /// incomplete slots.
+    /// lists the ranges that are damaged locally.
     fn gather(
         &mut self,
         part: Part,
@@ -364,16 +366,8 @@ impl Repair {
         }
         let limits = Limits { refetch_bytes: bytes, ..ctx.config.limits.clone() };
         match pages::gather(&mut replica.store, part, shared, &limits, ctx.disk) {
-            Ok(mut content) => {
+            Ok(content) => {
                 ctx.out.facts.extend((!content.unknown.is_empty()).then_some(Fact::SourceDamaged));
-                let missing = missing(&content.covered(), replica, ctx);
-                if !missing.is_empty() {
-                    ctx.fact(Fact::SourceIncomplete);
-                    content.may_pass = true;
-                    content.unknown.extend(missing);
-                    content.limit_unknown(ctx.config.limits.refetch_unknown);
-                }
-                ctx.out.facts.extend(content.next.is_some().then_some(Fact::RefetchContinued));
                 Some(content)
             }
             // Send no reply, because an unreadable range must not look like an empty range.
@@ -383,6 +377,18 @@ impl Repair {
             }
         }
     }
+}
+
+/// Finishes a page by listing the slots that this node has yet to rebuild. A long list shortens the page.
+fn list_missing(content: &mut Content, replica: &Replica, ctx: &mut Context) {
+    let missing = missing(&content.covered(), replica, ctx);
+    if !missing.is_empty() {
+        ctx.fact(Fact::SourceIncomplete);
+        content.may_pass = true;
+        content.unknown.extend(missing);
+        content.limit_unknown(ctx.config.limits.refetch_unknown);
+    }
+    ctx.out.facts.extend(content.next.is_some().then_some(Fact::RefetchContinued));
 }
 
 /// Returns the ranges within `covered` in which this node may have lost acknowledged writes.
