@@ -198,7 +198,7 @@ impl PeerClocks {
             (self.steady_since, self.before_jump) = (now.mono, Some(self.corrected(before)));
         }
         let current = self.correction.and_then(|it| it.apply(now));
-        // One peer may undo a jump forwards. After a jump back, it may be the wrong one, and its time would delete keys.
+        // One peer may undo a jump forwards. After a jump back, it may be wrong, and its time would delete keys.
         let steady = self.before_jump.map(|before| without_jump(before, now));
         let established = current.or(steady.filter(|&steady| steady < now.wall));
         let skew = config.clock_skew_max.0;

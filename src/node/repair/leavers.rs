@@ -73,6 +73,9 @@ impl Leavers {
         for node in before.nodes().into_iter().filter(|&node| node != ctx.me() && !is_lost(before, node)) {
             if is_lost(after, node) && has_joined(node) {
                 self.nodes.remove(&node);
+            } else if before.newest().member(node).is_some() {
+                // A crash can bring back the entry from an earlier departure.
+                self.nodes.insert(node, Leaver::new(true, ctx.now.mono));
             } else {
                 self.nodes.entry(node).or_insert(Leaver::new(true, ctx.now.mono));
             }
@@ -157,6 +160,17 @@ mod tests {
                 }
             });
         }
+    }
+
+    #[test]
+    fn a_report_from_an_earlier_departure_does_not_count() {
+        let before = Bench::new(4).placement;
+        Bench::new(3).act(|replica, ctx| {
+            let mut leavers = Leavers::default();
+            leavers.nodes.insert(NodeId(4), Leaver::new(false, ctx.now.mono));
+            leavers.relocate(before.history(), &mut replica.store, ctx);
+            assert!(leavers.with_hints().eq([NodeId(4)]));
+        });
     }
 
     const LEAVER: NodeId = NodeId(9);
