@@ -8,7 +8,8 @@
 //! - An address that has not yet gossiped with this node gets no layouts, without which no cluster can yield. Nor does
 //!   it hear of the other members, whose IDs may be in use in its own cluster.
 //!
-//! The one exception is a lone founder at a member's address. That is the first seed without its data, and it yields.
+//! The one exception is a lone founder, if the backup's cluster has other members. It is taken for the first seed
+//! without its data, and it yields.
 
 use std::boxed::Box;
 use std::collections::BTreeSet;
@@ -37,7 +38,8 @@ const PATIENCE: Duration = Duration::from_millis(5_000);
 
 pub const ADVICE: &str = "this node was restored from a backup, but has met a different cluster with the same name. \
     It has stopped so that the two are not merged.\n\
-    - If the backup is the wrong one, empty this node's data directory, then restore the right backup or none.\n\
+    - If the backup is the wrong one, first cut its cluster off from this address, which it may have learned. Then \
+    move this node's data directory aside, and restore the right backup or none.\n\
     - If the backups are to replace the running cluster, stop ALL its nodes, and restore or empty each one before you \
     start any. Give each empty node a restored node as its first seed.\n\
     - To merge the clusters, which can overwrite or lose keys, delete every `member-restored` file under the data \
@@ -92,7 +94,7 @@ impl Quarantine {
         };
         if own.is_of_other_cluster(from.layout) && self.excused != Some(from.layout.founding) {
             self.at_home = None;
-            return self.judge_foreign(from, message, own, look, now);
+            return self.judge_foreign(from, message, own, now);
         }
         if let Message::Gossip(gossip) | Message::Attested(gossip, _) = message {
             let (card, me) = (&gossip.sender.card, &look.view().own_news().card);
@@ -110,19 +112,11 @@ impl Quarantine {
         Verdict::Pass
     }
 
-    fn judge_foreign(
-        &mut self,
-        from: Sender,
-        message: &Message,
-        own: &Placement,
-        look: Look,
-        now: Instant,
-    ) -> Verdict {
+    fn judge_foreign(&mut self, from: Sender, message: &Message, own: &Placement, now: Instant) -> Verdict {
         match message {
             Message::Gossip(gossip) | Message::Attested(gossip, _) => {
                 let address = &gossip.sender.card.address;
-                let mut members = own.layout().nodes().filter_map(|node| look.view().card(node));
-                let may_be_founder = from.layout.version == 1 && members.any(|card| card.address == *address);
+                let may_be_founder = from.layout.version == 1 && own.layout().members().len() > 1;
                 if may_be_founder && now.since(*self.asked.get_or_insert(now)) < PATIENCE {
                     return Verdict::Ask(address.clone());
                 }

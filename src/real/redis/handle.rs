@@ -14,6 +14,7 @@ use tokio::task::spawn_blocking;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::time;
 use crate::causal::types::edit::Edit;
 use crate::causal::types::part::Holds;
 use crate::causal::types::view::Leaf;
@@ -97,6 +98,21 @@ impl Handle {
         self.has_turns |= !lanes.is_empty();
         let turns = self.server.turns.clone();
         (self, async move { turns.take(lanes, Mode::Exclusive).await })
+    }
+
+    /// Reads a strong key after every `timeout`, and returns the first error. When the key has no quorum, each command
+    /// that waits for its turn would otherwise wait for all those before it to time out.
+    pub async fn until_unavailable(&self, key: Option<Bytes>, timeout: Option<time::Duration>) -> String {
+        let Some(key) = key else { return core::future::pending().await };
+        let pause = timeout.or(self.defaults.timeout).unwrap_or(self.server.node.consistency.timeout);
+        loop {
+            tokio::time::sleep(Duration::from_nanos(pause.as_nanos())).await;
+            let probe = self.for_step().with(Options { timeout, ..Options::default() });
+            // Few commands get this far, so the others should not carry the state of a read.
+            if let Err(error) = std::boxed::Box::pin(probe.read(&key)).await {
+                return error;
+            }
+        }
     }
 
     /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists.

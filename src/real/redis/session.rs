@@ -66,9 +66,6 @@ const LANES_HELD_MAX: usize = 16;
 /// How long a command continues to wait for its turn after its client has gone.
 const ORPHAN_WAIT: Duration = Duration::from_secs(1);
 
-const NO_TURN: &str = "OVERLOADED nothing was run, because earlier commands on this key did not finish in time: the \
-                       key is too busy, or its replicas are slow or down";
-
 /// The state of a connection.
 #[derive(Debug)]
 pub struct Session {
@@ -567,7 +564,10 @@ impl Session {
         let seq = self.pending.wait(self.dialect, Waiting::new(claims, Few::new(), None, 1));
         let (charge, bytes) = (self.account().charge(), self.starting + touches.len() * KEY_OVERHEAD);
         let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone(), charge);
-        let patience = self.patience(&touches, &task.options);
+        let strong = self.server.inbox.strong();
+        let register =
+            touches.iter().find(|touch| touch.writes_strong(&strong)).and_then(Touch::key).cloned();
+        let timeout = task.options.timeout;
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         tokio::spawn(async move {
             // By now, the session no longer charges for the same bytes.
@@ -582,25 +582,13 @@ impl Session {
                 biased;
                 turns = turns => turns,
                 () = is_orphaned => return,
-                () = tokio::time::sleep(patience.unwrap_or_default()), if patience.is_some() => {
-                    return ticket.answer(Answer::Reply(Value::error(NO_TURN)));
+                error = handle.until_unavailable(register, timeout) => {
+                    return ticket.answer(Answer::Reply(Value::Error(error)));
                 }
             };
             ticket.answer(Answer::Reply(running.await));
         });
         true
-    }
-
-    /// Returns how long a task may wait for its turn, if there is a limit. When a strong key has no quorum, each task
-    /// in its queue would otherwise wait for all those before it to time out.
-    fn patience(&self, touches: &[Touch], options: &Options) -> Option<Duration> {
-        let strong = self.server.inbox.strong();
-        let timeout =
-            options.timeout.or(self.defaults.timeout).unwrap_or(self.server.node.consistency.timeout);
-        touches
-            .iter()
-            .any(|touch| touch.writes_strong(&strong))
-            .then_some(Duration::from_nanos(timeout.as_nanos()))
     }
 
     /// Returns whether a task that accesses this many keys may start. If not, it waits for all earlier commands.

@@ -75,13 +75,20 @@ async fn an_increment_does_not_come_between_the_steps_of_a_transaction() {
 }
 
 #[tokio::test]
-async fn a_script_waits_for_its_turn_no_longer_than_its_timeout() {
+async fn a_script_waits_for_its_turn_only_while_its_key_can_be_read() {
     let mut bench = Bench::new();
     let (replies, _answers) = unbounded_channel();
     let mut stuck = Session::new(bench.session.server.clone(), Default::default(), replies);
     send(&mut stuck, "EVAL return 1 strong:k").await;
+    let _first = bench.outlet.next(None).await;
     send(&mut bench.session, "KV.DEFAULTS TIMEOUT 1;EVAL return 1 strong:k").await;
-    tokio::time::timeout(Duration::from_secs(10), bench.hear()).await.expect("the script gives up");
-    assert!(bench.output().contains(NO_TURN));
-    assert_eq!(bench.asked().len(), 1);
+    for outcome in [shown(Few::new()), Outcome::Rejected(Rejection::Forming)] {
+        let probe = bench.outlet.next(Some(Duration::from_secs(10))).await;
+        let Some(Event::Client(batch)) = probe else { panic!("expected a read") };
+        for (_, ticket) in batch.into_tickets() {
+            ticket.answer(Answer::Outcome(outcome.clone()));
+        }
+    }
+    bench.hear().await;
+    assert!(bench.output().contains("forming"));
 }
