@@ -92,6 +92,10 @@ impl Heals {
             reasons.into_iter().map(|reason| format!("healed at {began}: {reason}")).collect()
         };
         let (found, ghost) = (probe(world), judge.ghost());
+        if !recovered && world.events() >= world.scenario().events_max && judge.violations().is_empty() {
+            let reasons = healed([format!("the limit of {} events was reached", world.events())].into());
+            return Err(Unhealed { verdict: Verdict::Budget, reasons, findings: Vec::new() });
+        }
         if !recovered {
             let checks = check::liveness(world.scenario(), &found);
             let why = [judge.violations(), &stuck::explain(world)].concat();
