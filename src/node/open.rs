@@ -3,6 +3,7 @@
 use alloc::collections::VecDeque;
 use core::fmt;
 
+use crate::base::id::Slot;
 use crate::base::id::{ClusterId, NodeId};
 use crate::base::rng::Stream;
 use crate::disk::DiskError;
@@ -35,6 +36,7 @@ use crate::node::replica::numbering::Numbering;
 use crate::node::replica::store::Store;
 use crate::node::responses::Responses;
 use crate::node::timer::{Timer, Timers};
+use crate::ring::placement::Placement;
 use crate::storage::{self, Engine, Recovery};
 
 /// Recovers a node's state from its disk and starts a new generation. All random choices are derived from `seed`.
@@ -54,10 +56,10 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         env.out.facts.push(Fact::LayoutCopyLost);
     }
     let cluster = Cluster::open(notes, &config, &identity, &mut store, env);
+    check_trees(&mut store, &recovery, &identity, &cluster, &config, env)?;
     let completeness = Completeness::open(&identity, cluster.layout(), &mut store, env.disk);
-    env.out.facts.extend((identity.generation.count > 1).then_some(Fact::Recovered));
     env.out.facts.extend((!completeness.received().is_empty()).then_some(Fact::RebuildResumed));
-    env.out.facts.extend(found(&recovery));
+    env.out.facts.extend(found(&recovery, &identity));
     let mut numbering = Numbering::new(&identity, seed);
     let has_crashed = !recovery.clean && identity.generation.count > 1;
     if has_crashed {
@@ -124,13 +126,31 @@ fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenE
         OpenError::Storage(error)
     })?;
     let store = Store::new(engine, config.limits.counted_at_start, env.disk)?;
-    env.out.facts.extend(store.saved.is_complete().then_some(Fact::TreesLoaded));
     Ok((store, recovery))
 }
 
+/// Discards the saved trees after a crash during a transfer. Ingested data bypasses the log, so it can outlast a
+/// damaged log tail that recorded the trees as outdated. Later transfers would then skip that data.
+fn check_trees(
+    store: &mut Store,
+    recovery: &Recovery,
+    identity: &Identity,
+    cluster: &Cluster,
+    config: &Config,
+    env: &mut Env,
+) -> Result<(), OpenError> {
+    let gains = |it: &Placement| it.runs().any(|run| it.gains(identity.node, Slot(run.start)));
+    if !recovery.clean && (identity.loss().is_some() || cluster.placement().is_some_and(gains)) {
+        store.discard_trees(config.limits.counted_at_start, env.disk)?;
+    }
+    env.out.facts.extend(store.saved.is_complete().then_some(Fact::TreesLoaded));
+    Ok(())
+}
+
 /// Returns facts describing what recovery found on the disk.
-fn found(recovery: &Recovery) -> impl Iterator<Item = Fact> {
+fn found(recovery: &Recovery, identity: &Identity) -> impl Iterator<Item = Fact> {
     let found = [
+        (identity.generation.count > 1, Fact::Recovered),
         (recovery.torn_bytes > 0, Fact::TornTailCut),
         (recovery.is_manifest_torn, Fact::TornEditCut),
         (recovery.logs > 1, Fact::LogsReplayed),

@@ -175,6 +175,16 @@ impl Store {
         Ok(store)
     }
 
+    /// Discards any saved trees of a newly opened store, and starts to compute the trees as [`Store::new`] would.
+    pub fn discard_trees(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
+        if !self.saved.is_loading() && !self.saved.is_complete() {
+            return Ok(());
+        }
+        self.saved.keep(None, &mut self.engine);
+        (self.forest, self.uncounted) = (Forest::default(), Some(Slot(0)));
+        self.count(max, disk)
+    }
+
     /// Loads the next part of the saved trees or, without those, computes the trees for about `max` more entries.
     /// Computed trees omit damaged keys, so the other replicas treat those keys as missing and send their own copies.
     pub fn count(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
