@@ -268,7 +268,7 @@ mod tests {
     fn a_missing_permission_is_reported_with_the_file_and_the_remedy() {
         let path = std::env::temp_dir().join(std::format!("kvnode-denied-{}", std::process::id()));
         fs::create_dir_all(&path).expect("a temporary directory");
-        // Root ignores the mode of an ordinary file, but nobody may read this one.
+        // Root ignores the mode of an ordinary file, but the kernel denies every user read access to this one.
         let table = path.join("table-0000000004");
         std::os::unix::fs::symlink("/proc/sys/vm/drop_caches", &table).expect("the directory is writable");
         let error = look(&path, true, false).expect_err("the table is unreadable").to_string();
