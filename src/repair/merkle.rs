@@ -3,8 +3,11 @@
 //! A tree has two levels: 16 leaves and a root. A leaf is the wrapping sum of the hashes of its entries, so a write
 //! costs one subtraction and one addition, and the order of writes does not matter. (This is an incremental multiset
 //! hash, as in Clarke et al., ASIACRYPT 2003. A 64-bit hash protects against accidental collisions but not against
-//! deliberate ones.) The roots and the group hashes are computed on demand. Callers of [`Forest::update`] must pass the
-//! correct `old` digest, because a wrong digest creates a difference that repair can never resolve.
+//! deliberate ones.) Callers of [`Forest::update`] must pass the correct `old` digest, because a wrong digest creates a
+//! difference that repair can never resolve.
+//!
+//! Each write also recomputes its root. A comparison needs all roots in one step, and computing them then would hold up
+//! clients for milliseconds. Group hashes depend on the peer, so they are computed on demand.
 //!
 //! The trees use about 140 bytes of memory per non-empty slot, or 2.3 MB if every slot is populated.
 
@@ -46,6 +49,8 @@ struct TreeGroup {
     slots: u128,
     /// The leaves of each tree, in slot order.
     trees: Vec<[u64; LEAVES]>,
+    /// The root of each tree. The roots are kept apart so that a comparison need not load the leaves into the cache.
+    roots: Vec<u64>,
 }
 
 impl TreeGroup {
@@ -55,13 +60,13 @@ impl TreeGroup {
         if self.slots & bit(slot) != 0 { Ok(index) } else { Err(index) }
     }
 
-    /// Returns the slots and their trees. `group` is this group's number.
-    fn trees(&self, group: u8) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
+    /// Returns the slots that have trees, in ascending order. `group` is this group's number.
+    fn slots(&self, group: u8) -> impl Iterator<Item = Slot> {
         let mut left = self.slots;
-        self.trees.iter().map(move |tree| {
+        self.roots.iter().map(move |_| {
             let slot = Slot(u16::from(group) * SLOTS_PER_GROUP + left.trailing_zeros() as u16);
             left &= left - 1;
-            (slot, tree)
+            slot
         })
     }
 }
@@ -103,15 +108,6 @@ impl Forest {
 
     /// Adds `change` to a leaf. Does nothing if there is no such slot.
     pub fn add(&mut self, slot: Slot, leaf: usize, change: u64) {
-        let groups = Arc::make_mut(&mut self.groups);
-        let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
-        // A tree spans several cache lines. An update touches only one of them, unless the update might create or empty
-        // the tree.
-        if let Ok(index) = group.find(slot)
-            && let sum @ 1.. = group.trees[index][leaf].wrapping_add(change)
-        {
-            return group.trees[index][leaf] = sum;
-        }
         let mut leaves = self.leaves(slot);
         leaves[leaf] = leaves[leaf].wrapping_add(change);
         self.set(slot, leaves);
@@ -131,13 +127,15 @@ impl Forest {
         let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
         // The trees of empty slots are removed, so that the forest depends only on the stored data.
         match (group.find(slot), leaves == [0; LEAVES]) {
-            (Ok(index), false) => group.trees[index] = leaves,
+            (Ok(index), false) => (group.trees[index], group.roots[index]) = (leaves, root_of(&leaves)),
             (Ok(index), true) => {
                 group.trees.remove(index);
+                group.roots.remove(index);
                 group.slots &= !bit(slot);
             }
             (Err(index), false) => {
                 group.trees.insert(index, leaves);
+                group.roots.insert(index, root_of(&leaves));
                 group.slots |= bit(slot);
             }
             (Err(_), true) => {}
@@ -156,14 +154,10 @@ impl Forest {
         }
     }
 
-    fn trees_in(&self, groups: Range<u16>) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
-        let groups = groups.start..groups.end.min(GROUPS.into());
-        groups.flat_map(|group| self.groups[usize::from(group)].trees(group as u8))
-    }
-
     /// Returns the non-empty slots in ascending order, with their leaves.
     pub fn trees(&self) -> impl Iterator<Item = (Slot, [u64; LEAVES])> {
-        self.trees_in(0..GROUPS.into()).map(|(slot, leaves)| (slot, *leaves))
+        let groups = (0..).zip(self.groups.iter());
+        groups.flat_map(|(number, group)| group.slots(number).zip(group.trees.iter().copied()))
     }
 
     pub fn has_keys(&self, slot: Slot) -> bool {
@@ -193,19 +187,20 @@ impl Forest {
         core::iter::successors(next(first), move |slot| next(Slot(slot.0 + 1)))
     }
 
-    fn tree(&self, slot: Slot) -> Option<&[u64; LEAVES]> {
+    /// Returns a non-empty slot's group and the index of its tree in that group.
+    fn find(&self, slot: Slot) -> Option<(&TreeGroup, usize)> {
         let group = self.groups.get(usize::from(slot.0 / SLOTS_PER_GROUP))?;
-        group.trees.get(group.find(slot).ok()?)
+        Some((group, group.find(slot).ok()?))
     }
 
     /// Returns the leaves of a slot. The leaves of an empty slot are all zero.
     pub fn leaves(&self, slot: Slot) -> [u64; LEAVES] {
-        self.tree(slot).copied().unwrap_or_default()
+        self.find(slot).map_or([0; LEAVES], |(group, index)| group.trees[index])
     }
 
     /// Returns the root of a slot, or zero if the slot is empty.
     pub fn root(&self, slot: Slot) -> u64 {
-        self.tree(slot).map_or(0, root_of)
+        self.find(slot).map_or(0, |(group, index)| group.roots[index])
     }
 
     /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for every slot in the
@@ -219,13 +214,11 @@ impl Forest {
 
     /// Returns the combined hash of the roots of all slots in `group` for which `shared` returns true.
     pub fn group_hash(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> u64 {
-        let (group, mut hash) = (u16::from(group), 1);
+        let trees = self.groups.get(usize::from(group)).into_iter();
         // Skip empty slots, which do not affect the hash. In a small store, most slots are empty.
-        for (slot, leaves) in self.trees_in(group..group + 1).filter(|&(slot, _)| shared(slot)) {
-            // The hash includes the slot number, so that equal roots in different slots produce different hashes.
-            hash = mix(mix(hash, u64::from(slot.0)), root_of(leaves));
-        }
-        hash
+        let roots = trees.flat_map(|it| it.slots(group).zip(&it.roots)).filter(|&(slot, _)| shared(slot));
+        // The hash includes the slot number, so that equal roots in different slots produce different hashes.
+        roots.fold(1, |hash, (slot, &root)| mix(mix(hash, u64::from(slot.0)), root))
     }
 }
 
