@@ -321,7 +321,8 @@ impl Hints {
         for target in self.index.targets() {
             self.hand_off_to(target, placement, replica, ctx);
         }
-        ctx.clients.begin_round(self.index.is_moving());
+        let tolerated = Duration::from_micros(ctx.config.limits.tolerated_micros);
+        ctx.clients.begin_round(self.index.is_moving(), tolerated);
     }
 
     /// Drops the oldest hint if it was stored before `limit`, reporting `why` as the reason. Returns false if no hint

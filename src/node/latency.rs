@@ -56,6 +56,11 @@ impl Latencies {
         }
     }
 
+    fn plus(&self, other: &Latencies) -> Latencies {
+        let counts = core::array::from_fn(|class| self.counts[class] + other.counts[class]);
+        Latencies { counts, seen: self.seen + other.seen }
+    }
+
     /// Returns the median, rounded up to the upper bound of its bucket; `None` if there are too few samples.
     pub fn median(&self) -> Option<Duration> {
         self.within_all_but(2)
@@ -81,17 +86,29 @@ impl Latencies {
     }
 }
 
-/// The latencies of the requests that this node coordinates, both in quiet periods (when no background work is in
-/// progress) and in the current round.
+/// The two kinds of request. A write waits for disks, so it usually takes several times as long as a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    Write,
+}
+
+/// The latencies of the requests that this node coordinates in quiet periods (when no background work is in progress),
+/// and how those of the current round compare with them.
 ///
 /// One request in ten may be slow even without background work (for example, because a disk stalls briefly or a replica
-/// is down). If the other nine take more than twice as long as in quiet periods, the node attributes the slowdown to
-/// background work. One limitation is that reads and writes are counted together, so a switch from reads to writes
-/// looks like a slowdown.
+/// is down). If more of them take twice as long as is usual for their kind, the node attributes the slowdown to
+/// background work. A common baseline for reads and writes would mistake a few extra writes for a slowdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Foreground {
-    quiet: Latencies,
-    recent: Latencies,
+    /// The baseline for each kind of [`Access`].
+    quiet: [Latencies; 2],
+    /// For each kind, the latency from which a request in this round counts as slow.
+    slow_from: [Option<Duration>; 2],
+    /// The number of requests in this round.
+    recent: u32,
+    /// The number of those requests that were slow.
+    slow: u32,
     /// Whether background work is in progress in this round. If so, the round's latencies are not added to `quiet`.
     is_busy: bool,
     /// Whether a request has timed out since the last call to [`Foreground::suffer`].
@@ -118,10 +135,15 @@ const FORGETS_AT: u32 = 512;
 
 impl Foreground {
     /// Records a successful request with latency `span`.
-    pub fn note(&mut self, span: Duration) {
-        self.recent.note(span);
+    pub fn note(&mut self, access: Access, span: Duration) {
+        let is_slow = self.slow_from[access as usize].is_some_and(|limit| span >= limit);
+        (self.recent, self.slow) = (self.recent + 1, self.slow + u32::from(is_slow));
+        // In a busy round, the latest requests must outweigh those from before a slowdown.
+        if self.recent >= HALVED_AT {
+            (self.recent, self.slow) = (self.recent / 2, self.slow / 2);
+        }
         if !self.is_busy {
-            self.quiet.note(span);
+            self.quiet[access as usize].note(span);
         }
     }
 
@@ -146,7 +168,11 @@ impl Foreground {
 
     /// Returns the p99 latency of quiet periods, or `None` if this node has hardly any clients at present.
     pub fn usual(&self) -> Option<Duration> {
-        self.quiet.p99().filter(|_| self.previous + self.recent.seen >= ACTIVE)
+        self.all_quiet().p99().filter(|_| self.previous + self.recent >= ACTIVE)
+    }
+
+    fn all_quiet(&self) -> Latencies {
+        self.quiet[0].plus(&self.quiet[1])
     }
 
     /// Records a coordinator's request to this node's replica.
@@ -156,29 +182,31 @@ impl Foreground {
 
     /// Returns whether this node is working on requests, either as a coordinator or as a replica.
     pub fn is_active(&self) -> bool {
-        self.served.iter().fold(self.previous + self.recent.seen, |sum, &count| sum.saturating_add(count))
+        self.served.iter().fold(self.previous + self.recent, |sum, &count| sum.saturating_add(count))
             >= ACTIVE
     }
 
     /// Returns whether client requests are now much slower than in quiet periods.
     pub fn is_strained(&self) -> bool {
-        let (Some(quiet), Some(recent)) =
-            (self.quiet.within_all_but(OUTLIERS), self.recent.within_all_but(OUTLIERS))
-        else {
-            return false;
-        };
-        recent > quiet.saturating_mul(STRAIN)
+        self.recent >= ENOUGH && self.slow > self.recent / OUTLIERS
     }
 
-    /// Starts a round. `is_busy` must be true if background work is in progress during the round.
-    pub fn begin_round(&mut self, is_busy: bool) {
-        self.previous = core::mem::take(&mut self.recent).seen;
+    /// Starts a round. `is_busy` must be true if background work is in progress during the round. A request that
+    /// takes less than `tolerated` never counts as slow.
+    pub fn begin_round(&mut self, is_busy: bool, tolerated: Duration) {
+        (self.previous, self.recent, self.slow) = (self.recent, 0, 0);
         self.had_transferred = core::mem::take(&mut self.has_transferred);
         self.is_busy = is_busy || self.had_transferred;
         self.served = [self.served[1], 0];
         if !self.is_busy && self.previous > 0 {
-            self.quiet.halve_at(FORGETS_AT);
+            self.quiet.iter_mut().for_each(|quiet| quiet.halve_at(FORGETS_AT));
         }
+        // A kind of request that has been too rare to have its own baseline is compared with all requests.
+        self.slow_from = self.quiet.each_ref().map(|quiet| {
+            let usual =
+                quiet.within_all_but(OUTLIERS).or_else(|| self.all_quiet().within_all_but(OUTLIERS))?;
+            Some(usual.saturating_mul(STRAIN).max(tolerated))
+        });
     }
 }
 
@@ -190,31 +218,61 @@ mod tests {
     fn clients_are_affected_when_nearly_all_requests_take_twice_as_long_as_in_quiet_periods() {
         let mut foreground = Foreground::default();
         let note = |foreground: &mut Foreground, millis, times| {
-            (0..times).for_each(|_| foreground.note(Duration::from_millis(millis)));
+            (0..times).for_each(|_| foreground.note(Access::Read, Duration::from_millis(millis)));
         };
         note(&mut foreground, 2, 100);
-        foreground.begin_round(true);
+        foreground.begin_round(true, Duration::ZERO);
         assert!(!foreground.is_strained(), "a round without samples must not count as strained");
         note(&mut foreground, 2, 95);
         note(&mut foreground, 500, 5);
         assert!(!foreground.is_strained(), "a few slow requests must not make a round count as strained");
         note(&mut foreground, 9, 100);
         assert!(foreground.is_strained());
-        foreground.begin_round(true);
+        foreground.begin_round(true, Duration::ZERO);
         note(&mut foreground, 9, 100);
         assert!(foreground.is_strained(), "busy rounds must not count as quiet");
-        foreground.begin_round(false);
+        foreground.begin_round(false, Duration::ZERO);
         (0..40).for_each(|_| note(&mut foreground, 9, 100));
+        foreground.begin_round(true, Duration::ZERO);
+        note(&mut foreground, 9, 100);
         assert!(!foreground.is_strained(), "sustained quiet-period latencies must become the baseline");
+    }
+
+    #[test]
+    fn a_request_is_slow_only_by_the_standard_of_its_kind() {
+        let round = |foreground: &mut Foreground, reads, writes, write_millis| {
+            (0..reads).for_each(|_| foreground.note(Access::Read, Duration::from_millis(1)));
+            (0..writes).for_each(|_| foreground.note(Access::Write, Duration::from_millis(write_millis)));
+            let is_strained = foreground.is_strained();
+            foreground.begin_round(true, Duration::ZERO);
+            is_strained
+        };
+        let mut foreground = Foreground::default();
+        round(&mut foreground, 1900, 100, 5);
+        assert!(!round(&mut foreground, 50, 50, 5), "a larger share of writes is no slowdown");
+        assert!(round(&mut foreground, 50, 50, 20));
+    }
+
+    #[test]
+    fn a_tolerated_latency_is_never_slow() {
+        let is_strained = [4, 6].map(|tolerated| {
+            let mut foreground = Foreground::default();
+            for millis in [1, 5] {
+                foreground.begin_round(false, Duration::from_millis(tolerated));
+                (0..100).for_each(|_| foreground.note(Access::Read, Duration::from_millis(millis)));
+            }
+            foreground.is_strained()
+        });
+        assert_eq!(is_strained, [true, false]);
     }
 
     #[test]
     fn the_baseline_forgets_a_burst_within_ten_rounds() {
         let mut foreground = Foreground::default();
-        (0..2000).for_each(|_| foreground.note(Duration::from_millis(50)));
+        (0..2000).for_each(|_| foreground.note(Access::Read, Duration::from_millis(50)));
         for _ in 0..10 {
-            (0..300).for_each(|_| foreground.note(Duration::from_millis(1)));
-            foreground.begin_round(false);
+            (0..300).for_each(|_| foreground.note(Access::Read, Duration::from_millis(1)));
+            foreground.begin_round(false, Duration::ZERO);
         }
         assert!(foreground.usual().expect("the node has clients") < Duration::from_millis(2));
     }
@@ -224,7 +282,7 @@ mod tests {
         let mut foreground = Foreground::default();
         (0..ACTIVE).for_each(|_| foreground.note_served());
         let is_active = [(); 2].map(|()| {
-            foreground.begin_round(false);
+            foreground.begin_round(false, Duration::ZERO);
             foreground.is_active()
         });
         assert_eq!(is_active, [true, false]);
@@ -233,12 +291,12 @@ mod tests {
     #[test]
     fn a_transfer_starts_slowly_only_on_a_node_that_has_clients() {
         let mut foreground = Foreground::default();
-        (0..100).for_each(|_| foreground.note(Duration::from_millis(2)));
-        foreground.begin_round(false);
+        (0..100).for_each(|_| foreground.note(Access::Read, Duration::from_millis(2)));
+        foreground.begin_round(false, Duration::ZERO);
         let mut idle = foreground.clone();
         assert!(foreground.note_transfer());
         assert!(!foreground.note_transfer(), "only a measured rise in latency should slow down later pages");
-        idle.begin_round(false);
+        idle.begin_round(false, Duration::ZERO);
         assert!(!idle.note_transfer());
     }
 

@@ -75,6 +75,9 @@ chosen_limits! {
     /// Bytes that a transfer collects before it writes them straight to tables. The first sixteenth of this amount goes
     /// through the log, so that small transfers create no tables.
     ingested_bytes: u64 = 16 << 20, 1 to 256 << 20;
+    /// Microseconds that a request may take before transfers, repairs and hand-offs slow down for it. They also ignore
+    /// any request that takes less than twice the usual time.
+    tolerated_micros: u64 = 0, 0 to 60_000_000;
     /// Bytes per page when a replica refetches data that it has lost. A page is cut off once it reaches this size.
     refetch_bytes: usize = 256 << 10, 1 to 256 << 10;
     /// Entries per page of refetched data.

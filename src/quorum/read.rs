@@ -157,6 +157,11 @@ impl ReadTally {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & pending != 0)
     }
 
+    /// Returns whether a replica's response is outstanding but not late.
+    pub fn expects(&self, replica: NodeId) -> bool {
+        self.pending() & !self.late & self.replicas.bit(replica) != 0
+    }
+
     /// Returns the keepers that have neither responded nor failed.
     pub fn waits_for_keepers(&self) -> impl Iterator<Item = NodeId> {
         self.keepers.iter().filter(|keeper| keeper.state == KeeperState::Asked).map(|keeper| keeper.node)

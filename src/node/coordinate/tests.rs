@@ -6,6 +6,7 @@ use crate::node::identity::Memory;
 use crate::node::message::{Held, Message};
 use crate::node::request::Options;
 use crate::node::testing::{Bench, written};
+use crate::ring::history::History;
 use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use alloc::sync::Arc;
@@ -132,6 +133,40 @@ fn a_read_repairs_a_stale_replica_before_it_answers() {
     }
     let outcomes = outcomes(&mut bench);
     assert!(matches!(outcomes.as_slice(), [Outcome::Found { values, .. }] if values.len() == 1));
+}
+
+/// Node 4 is replacing node 3. The read has the responses of nodes 1, 3 and 4, and node 4 has no data yet.
+#[test]
+fn a_read_repairs_a_new_replica_only_if_the_quorum_depends_on_it() {
+    let (kept, leaving, new) = (NodeId(2), NodeId(3), NodeId(4));
+    let (value, key) = (Held::Siblings(Arc::new(written("value"))), Bytes::from("key"));
+    for (last, is_repaired) in [(Some(value.clone()), false), (Some(Held::Refused), true), (None, true)] {
+        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(4));
+        let without = |version, node| {
+            let members = bench.placement.layout().members().iter().filter(|it| it.node != node);
+            Layout::new(version, 3, members.cloned().collect()).expect("a valid layout")
+        };
+        let history = History::from(without(1, new)).followed_by(without(2, leaving));
+        bench.placement = Placement::during(&history.expect("two layouts"), None).expect("a valid change");
+        bench.act(|replica, ctx| assert!(replica.merge(&key, &written("value"), ctx).is_ok()));
+        bench.sync();
+        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+        let op = op_of(&bench.sent()[0].1);
+        for (node, held) in [(new, Held::Siblings(Arc::default())), (leaving, value.clone())] {
+            bench.act(|replica, ctx| coordinator.reads.on_fetched(op, node, held, replica, ctx));
+        }
+        assert!(bench.sent().is_empty() && outcomes(&mut bench).is_empty(), "node 2 is about to respond");
+
+        bench.act(|replica, ctx| match last {
+            Some(held) => coordinator.reads.on_fetched(op, kept, held, replica, ctx),
+            None => coordinator.reads.hurry(op, replica, ctx),
+        });
+        let is_repair = |(to, sent): &(NodeId, Message)| *to == new && matches!(sent, Message::Store { .. });
+        assert_eq!(bench.sent().iter().any(is_repair), is_repaired);
+        assert_eq!(outcomes(&mut bench).is_empty(), is_repaired, "the client must wait for a quorum");
+        bench.act(|replica, ctx| coordinator.reads.on_repaired(op, new, Some(Ack::OnDisk), replica, ctx));
+        assert_eq!(matches!(outcomes(&mut bench)[..], [Outcome::Found { .. }]), is_repaired);
+    }
 }
 
 #[test]

@@ -11,7 +11,8 @@
 //! Writing the result back to stale replicas is called **read repair**. Read repair is based on causality, not on a
 //! majority vote: one replica with newer versions overrules two replicas that agree. If a later reply reveals a stale
 //! replica, the coordinator repairs that replica after answering the client. Nodes that merely keep hints are never
-//! repaired; otherwise, their disks would fill up with copies of every key that clients read.
+//! repaired; otherwise, their disks would fill up with copies of every key that clients read. A new replica that is
+//! still waiting for a key's transfer is repaired only if the quorum depends on it.
 //!
 //! A read with a **sloppy** quorum also involves the nodes that keep hints for the key's replicas, because the hints
 //! may contain acknowledged writes that the replicas lack. If too few replicas respond in time, other nodes stand in
@@ -47,6 +48,7 @@ use crate::node::coordinate::route::{Route, read_tally};
 use crate::node::coordinate::seats::{dead_first, further_stand_in, keepers};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
+use crate::node::latency::Access;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request, Sources};
@@ -282,7 +284,7 @@ impl Reads {
     /// Advances a read when a reply or acknowledgement arrives.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op) else { return };
-        let behind = read.set_goal();
+        let behind = read.set_goal(ctx);
         if let Some(outcome) = read.outcome(ctx) {
             assert!(!read.replied, "a read must be answered only once");
             let mixed = matches!(outcome, Outcome::Rejected(Rejection::Type { .. }));
@@ -290,7 +292,7 @@ impl Reads {
             read.replied = true;
             ctx.end_wait(op, read.late);
             if !matches!(outcome, Outcome::Rejected(_)) {
-                ctx.clients.note(ctx.now.mono.since(read.started));
+                ctx.clients.note(Access::Read, ctx.now.mono.since(read.started));
             }
             answer(read.asker, outcome, ctx);
         }
@@ -541,6 +543,9 @@ fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
         None => false,
     };
     for (node, _) in read.answers.iter().filter(|(node, held)| !held.knows(merged) && !was_sent(node)) {
+        if read.awaits_transfer(*node, ctx) {
+            continue;
+        }
         ctx.fact(Fact::ReadRepaired);
         if *node == ctx.me() {
             ctx.fact(Fact::OwnCopyRepaired);

@@ -13,9 +13,11 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::read::copies::Copies;
 use crate::node::coordinate::read::found::found;
+use crate::node::pace::PATIENCE_MIN;
 use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
+use crate::ring::token::slot_of;
 
 /// A sloppy read gives up on a replica that has been silent for `timeout / PARTS_OF_TIMEOUT`. The delay allows for
 /// replicas that are only briefly paused. The rest of the timeout leaves the client time to try another node, which may
@@ -107,7 +109,7 @@ impl Read {
     /// Sets the goal once enough nodes have replied, and returns the replicas that still need the result. The goal
     /// stays fixed even if later replies contain more data; otherwise, a read might never complete while clients kept
     /// writing to the key.
-    pub fn set_goal(&mut self) -> PerReplica<NodeId> {
+    pub fn set_goal(&mut self, ctx: &Context) -> PerReplica<NodeId> {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
             && let Some(merged) = self.merged.as_ref().filter(|merged| merged.clock().descends(&self.floor))
@@ -117,7 +119,7 @@ impl Read {
             let merged = self.tally.replicas().count(|node| self.answers.iter().any(|known| known.0 == node));
             self.goal = Some(Goal { siblings, merged, holders: PerReplica::new(), sent: PerReplica::new() });
         }
-        let Some(goal) = &mut self.goal else { return PerReplica::new() };
+        let Some(mut goal) = self.goal.take() else { return PerReplica::new() };
         let mut behind = PerReplica::new();
         for (node, answer) in &self.answers {
             if goal.holders.contains(node) || goal.sent.contains(node) {
@@ -127,11 +129,30 @@ impl Read {
             if is_nothing || knows(answer, &goal.siblings) {
                 goal.holders.push(*node);
             } else if goal.siblings.is_valid() {
-                goal.sent.push(*node);
                 behind.push(*node);
             }
         }
+        behind.retain(|&mut node| !self.awaits_transfer(node, ctx) || self.needs_new_replicas(&goal, ctx));
+        goal.sent.extend(behind.iter().copied());
+        self.goal = Some(goal);
         behind
+    }
+
+    /// Returns whether `node` lacks the key only because it is a new replica whose transfer has yet to deliver it.
+    /// Repairing such a replica would cost it a logged write for nearly every read, and no throttle would apply. A
+    /// coordinator still repairs its own copy, because each of its reads would otherwise take a second round trip.
+    pub fn awaits_transfer(&self, node: NodeId, ctx: &Context) -> bool {
+        node != ctx.me()
+            && ctx.placement.is_some_and(|placement| placement.gains(node, slot_of(&self.key)))
+            && self.answers.iter().any(|(from, answer)| *from == node && answer.is_empty())
+    }
+
+    /// Returns whether the quorum is out of reach for the replicas that hold the result or are about to respond.
+    fn needs_new_replicas(&self, goal: &Goal, ctx: &Context) -> bool {
+        let pace = &ctx.responses.reads;
+        let is_near = |node| pace.distance(node).max(pace.lag(node, ctx.now.mono)) < PATIENCE_MIN;
+        let is_due = |node| self.tally.expects(node) && ctx.responds(node) && is_near(node);
+        !self.replied && self.tally.lacking(|node| goal.holders.contains(&node) || is_due(node)).is_some()
     }
 
     /// Returns the outcome if it is ready to be sent to the client.

@@ -41,6 +41,7 @@ use crate::node::coordinate::register::round::{
 };
 use crate::node::coordinate::route::Route;
 use crate::node::fact::Fact;
+use crate::node::latency::Access;
 use crate::node::message::Message;
 use crate::node::replica::Replica;
 use crate::node::request::{Outcome, Rejection, Request};
@@ -429,7 +430,8 @@ impl Registers {
         }
         for (op, outcome) in round.take_outcomes() {
             if let Some(task) = self.tasks.remove(&op) {
-                ctx.clients.note(ctx.now.mono.since(task.started));
+                let access = if task.request.command.is_write() { Access::Write } else { Access::Read };
+                ctx.clients.note(access, ctx.now.mono.since(task.started));
                 end(op, &task, with_replicas(outcome, replicas), ctx);
             }
         }

@@ -47,6 +47,7 @@ use crate::node::coordinate::write::number::{
 use crate::node::coordinate::write::state::{Rider, Source, WriteKind, WriteOp};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
+use crate::node::latency::Access;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
@@ -569,7 +570,7 @@ impl Writes {
             if write.kind == WriteKind::Plain && write.beside.is_some() {
                 return self.write_again(op, replica, ctx);
             }
-            ctx.clients.note(ctx.now.mono.since(write.started));
+            ctx.clients.note(Access::Write, ctx.now.mono.since(write.started));
             reply(op, write, write.written(ctx.identity.cluster), ctx);
         } else if !write.replied && write.tally.is_hopeless() {
             // The write is stored locally and may still reach other replicas, so its outcome is unknown, regardless of

@@ -128,13 +128,16 @@ pub fn heard(it: &Transcript, round: &RoundTrip, step: &[Observation], node: &Su
         .or_else(|| drops_attempts(&it.key, round, node))
 }
 
-/// Checks that a finished read has sent data to each replica that lacked a write of another.
+/// Checks that a finished read has sent data to each replica that lacked a write of another. A new replica that has no
+/// data for the key is left to its transfer.
 fn repairs(key: &Bytes, round: &RoundTrip, step: &[Observation], node: &Subject) -> Option<Finding> {
     // A read uses only the first response of each replica.
     let counts =
         |&(from, _): &(NodeId, &Siblings)| round.responses.iter().filter(|it| it.0 == from).count() == 1;
     let copies = || round.copies().filter(counts);
-    let ((stale, held), (fresh, dot)) = copies().find_map(|(stale, held)| {
+    let is_new = |replica| node.node.placement().is_some_and(|it| it.gains(replica, slot_of(key)));
+    let mut repairable = copies().filter(|&(replica, held)| !(held.is_empty() && is_new(replica)));
+    let ((stale, held), (fresh, dot)) = repairable.find_map(|(stale, held)| {
         let mut others = copies().filter(|&(other, copy)| other != stale && copy.ballot().is_none());
         let lacked = others
             .find_map(|(other, copy)| Some((other, dots(copy).find(|&dot| !held.clock().covers(dot))?)));
