@@ -40,14 +40,24 @@ pub struct Throttle {
     rest: u64,
     /// Whether client requests on this node or a peer have slowed down during this round.
     is_strained: bool,
+    /// The number of peers that may work on a page at the same time, or `None` if there has been no strain.
+    turns: Option<usize>,
 }
 
 impl Throttle {
-    /// Starts a round. If clients were unaffected in the previous round, the delays shrink a little.
+    /// Starts a round. If clients were unaffected in the previous round, the delays shrink a little. Once they are
+    /// gone, one more peer may work at the same time.
     pub fn adapt(&mut self) {
         if !core::mem::take(&mut self.is_strained) {
+            self.turns = self.turns.map(|turns| turns.saturating_add(usize::from(self.rest == 0)));
             self.rest = self.rest * 3 / 4;
         }
+    }
+
+    /// Returns how many peers may work on a page at the same time. Pages that arrive together delay the recipient's
+    /// clients by the sum of their costs, however long the pauses in between.
+    pub fn turns(&self) -> usize {
+        self.turns.unwrap_or(usize::MAX)
     }
 
     /// Returns the delay after a page, given how long the page `took`. `is_strained` is true if the peer has requested
@@ -55,8 +65,32 @@ impl Throttle {
     pub fn pause(&mut self, took: Duration, is_strained: bool, ctx: &mut Context) -> Duration {
         if (is_strained | ctx.clients.note_transfer()) && !core::mem::replace(&mut self.is_strained, true) {
             self.rest = (2 * self.rest + REST_FIRST).min(REST_MAX);
+            self.turns = Some(1);
             ctx.fact(Fact::TransferSlowed);
         }
         took.saturating_mul(self.rest).min(ctx.config.gossip_every.divided(4))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn more_peers_work_at_once_only_after_the_pauses_have_ended() {
+        Bench::new(2).act(|_, ctx| {
+            let mut throttle = Throttle::default();
+            throttle.adapt();
+            assert_eq!(throttle.turns(), usize::MAX, "without strain, there is no limit");
+            throttle.pause(Duration(1), true, ctx);
+            let rounds = [(); 8].map(|()| {
+                throttle.adapt();
+                (throttle.pause(Duration(1), false, ctx).0, throttle.turns())
+            });
+            assert_eq!(rounds, [(7, 1), (5, 1), (3, 1), (2, 1), (1, 1), (0, 1), (0, 2), (0, 3)]);
+            throttle.pause(Duration(1), true, ctx);
+            assert_eq!(throttle.turns(), 1);
+        });
     }
 }

@@ -13,8 +13,8 @@
 //!
 //! A large copy [bypasses the log](Ingestion), so that the node writes most bytes to disk only once.
 //!
-//! The node keeps one request outstanding per source. It pauses between pages if client requests slow down or its own
-//! disk cannot keep up.
+//! The node keeps at most one request outstanding per source. If client requests slow down, it pauses between pages and
+//! lets the sources take turns ([`Throttle`]). It also pauses if its own disk cannot keep up.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::limits::{PerReplica, SLOTS};
-use crate::base::sorted::SortedMap;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
@@ -57,6 +57,8 @@ const INGESTS_FROM: u64 = 16;
 pub const ENTRY_OVERHEAD: usize = 64;
 /// The longest wait for a page that is known to be slow, as a multiple of `suspect_after`.
 const PATIENCE_MAX: u64 = 8;
+/// The longest time for which a request holds up those to other sources. A distant or silent source must not stall them.
+const TURN_MAX: Duration = Duration::from_millis(2);
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -98,9 +100,16 @@ struct TransferSource {
     due: Instant,
     /// The time of the first request since the last page.
     awaited: Option<Instant>,
+    /// Whether the last page was large enough to delay clients. If so, the next request needs a turn.
+    is_heavy: bool,
 }
 
 impl TransferSource {
+    /// Returns when the outstanding request gives up its turn, or `None` if it has none.
+    fn turn_ends(&self, now: Instant) -> Option<Instant> {
+        self.awaited.filter(|_| self.is_heavy).map(|since| since + TURN_MAX).filter(|&end| now < end)
+    }
+
     /// Sets the time of the next retry. A source that cannot ping this node answers every retry with a whole page, so
     /// needless retries make the following pages slower still.
     fn await_page(&mut self, ctx: &Context) {
@@ -130,6 +139,30 @@ impl Pass {
         // Pages go straight to the store, so the refetch holds no data.
         let refetch = Refetch::new([everything()].into(), sources.keys().copied().collect(), 0);
         Pass { id: ctx.begin_question(), sources, refetch }
+    }
+
+    /// Returns the sources to ask now, each with its next part. The sources that have waited longest get the turns that
+    /// are free, out of `turns`.
+    fn due(&self, turns: usize, ctx: &mut Context) -> Vec<(NodeId, Part)> {
+        let now = ctx.now.mono;
+        let due = self.sources.iter().filter(|&(&node, source)| source.due <= now && ctx.usable(node));
+        let mut due: Vec<_> =
+            due.filter_map(|(&node, _)| Some((node, self.refetch.question(node)?))).collect();
+        due.order_by(|one, other| self.sources[&one.0].due.cmp(&self.sources[&other.0].due));
+        let mut taken: Vec<Instant> = self.sources.values().filter_map(|it| it.turn_ends(now)).collect();
+        due.retain(|(node, _)| {
+            let source = &self.sources[node];
+            if !source.is_heavy || source.awaited.is_some() {
+                return true;
+            }
+            let free_at = taken.iter().copied().min().filter(|_| taken.len() >= turns);
+            match free_at {
+                Some(at) => ctx.timers.set(at, Timer::Transfer),
+                None => taken.push(now + TURN_MAX),
+            }
+            free_at.is_none()
+        });
+        due
     }
 
     /// Returns the fraction of `whole` that corresponds to this pass's progress.
@@ -268,15 +301,15 @@ impl Transfer {
         if self.is_held_back {
             return;
         }
-        let Pass { id, sources, refetch } = self.copy.as_mut().unwrap_or(&mut self.comparison);
-        for (&node, source) in sources.iter_mut().filter(|(_, source)| source.due <= now) {
-            let Some(part) = refetch.question(node).filter(|_| ctx.usable(node)) else { continue };
+        let pass = self.copy.as_mut().unwrap_or(&mut self.comparison);
+        for (node, part) in pass.due(self.throttle.turns(), ctx) {
+            let Some(source) = pass.sources.get_mut(&node) else { continue };
             source.asked = now;
             source.awaited.get_or_insert(now);
             source.await_page(ctx);
             let wanted =
                 Wanted::new(source.slots.clone(), part.from.0, held, ctx.config.limits.transfer_roots);
-            let pass = tag::addressed(*id, node);
+            let pass = tag::addressed(pass.id, node);
             ctx.send(node, Message::exchange(Exchange::Transfer { layout: self.layout, pass, part, wanted }));
         }
     }
@@ -312,13 +345,13 @@ impl Transfer {
             source.took = source.waited;
         }
         let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), page_bytes_max(ctx));
-        let is_light = size < full / 16;
+        source.is_heavy = size >= full / 16;
         let backlog = backlog.saturating_mul(size.min(full) as u64).divided(full as u64);
         let pause = self
             .throttle
             .pause(now.since(source.asked), page.is_strained, ctx)
             .max(backlog.min(ctx.config.gossip_every.divided(4)));
-        source.due = if is_light { now } else { now + pause };
+        source.due = if source.is_heavy { now + pause } else { now };
         if source.due > now {
             ctx.timers.set(source.due, Timer::Transfer);
         }
@@ -365,6 +398,25 @@ mod tests {
             source.await_page(ctx);
             assert_eq!(source.due, asked + took.saturating_mul(2));
         });
+    }
+
+    #[test]
+    fn the_sources_of_large_pages_take_turns_unless_one_is_slow() {
+        let mut bench = Bench::new(4);
+        let mut transfer = bench.act(|_, ctx| {
+            let sources = (2..=4).map(|node| (NodeId(node), SlotSet::default()));
+            Transfer::of_differences(sources, ctx.placement.expect("the cluster has formed"), ctx)
+        });
+        for (node, source) in transfer.comparison.sources.iter_mut() {
+            (source.is_heavy, source.due) = (true, Instant(10 - node.0));
+        }
+        bench.act(|_, ctx| transfer.throttle.pause(Duration::ZERO, true, ctx));
+        let asked = [Duration::ZERO, TURN_MAX.divided(2), TURN_MAX.divided(2), TURN_MAX].map(|wait| {
+            bench.pass(wait);
+            bench.act(|_, ctx| transfer.ask(None, &Ingestion::default(), ctx));
+            bench.sent().into_iter().map(|(node, _)| node.0).collect::<Vec<_>>()
+        });
+        assert_eq!(asked, [&[4][..], &[], &[3], &[2]]);
     }
 
     #[test]
