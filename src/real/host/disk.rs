@@ -318,6 +318,25 @@ mod tests {
     }
 
     #[test]
+    fn logs_with_the_same_content_are_extended_at_different_times() {
+        let lengths = ["jitter-1", "jitter-2"].map(|name| {
+            let (disk, log) = disk(name);
+            let mut disk = disk.without_syncs();
+            let lengths = [(); 256].map(|()| {
+                disk.append(LOG, &[7; AHEAD / 32]).expect("the disk works");
+                sync(&mut disk);
+                let room = fs::metadata(&log).expect("the log exists").len() as usize;
+                let left = room - disk.len(LOG).expect("the log exists") as usize;
+                assert!((AHEAD / 2..3 * AHEAD).contains(&left), "{left}");
+                room
+            });
+            fs::remove_dir_all(disk.folder()).expect("the directory exists");
+            lengths
+        });
+        assert_ne!(lengths[0], lengths[1]);
+    }
+
+    #[test]
     fn changes_by_other_programs_are_noticed() {
         let (mut disk, table) = (disk("meddled").0, FileName::new(FileKind::Table, 1));
         let path = disk.folder.path(table);

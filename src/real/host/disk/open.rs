@@ -10,6 +10,7 @@
 //! saves, so the space is allocated without being written.
 
 use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,6 +40,9 @@ pub struct OpenFile {
     syncing: Mutex<()>,
     state: Mutex<State>,
     is_cramped: AtomicBool,
+    /// Decides when a log is extended. The replicas of a small cluster log the same bytes, so they would otherwise all
+    /// make the same write wait. A quorum hides the delay of a single replica.
+    jitter: RandomState,
 }
 
 #[derive(Debug)]
@@ -79,6 +83,7 @@ impl OpenFile {
             syncing: Mutex::default(),
             state: Mutex::new(state),
             is_cramped: AtomicBool::new(false),
+            jitter: RandomState::new(),
         })
     }
 
@@ -243,11 +248,12 @@ impl OpenFile {
         };
         let after = |ahead: u64| (len + ahead).next_multiple_of(AHEAD as u64);
         let (is_large, ample) = (group >= AHEAD as u64 / 2, (4 * group).min(ALLOCATED_MAX));
-        if room - len >= (ample / 2).max(AHEAD as u64 / 2) {
+        let margin = AHEAD as u64 / 2 + self.jitter.hash_one(room) % AHEAD as u64;
+        if room - len >= (ample / 2).max(margin) {
             return;
         }
         let is_allocated = is_large && self.set_aside(room, after(ample));
-        let end = if is_allocated { after(ample) } else { after(AHEAD as u64).max(room) };
+        let end = if is_allocated { after(ample) } else { after((room - len + 1).max(AHEAD as u64)) };
         let pad =
             |at: u64| self.file.write_all_at(&ZEROS[..ZEROS.len().min((end - at) as usize)], at).is_ok();
         let is_extended = is_allocated || (room..end).step_by(ZEROS.len()).all(pad);
