@@ -2,6 +2,7 @@
 """Measures restarts, transfers, repairs, expiry, clean shutdowns and stalls with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
+    benches/lifecycle.py steady [KEYS]     the latency of three healthy nodes under a light load
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py reclaim [KEYS]    the latency of clients while the data that a join has moved is removed
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
@@ -97,13 +98,13 @@ def result(process):
     return json.loads(process.communicate()[0])
 
 
-def p99(seconds, interval=1):
+def p99(seconds):
     def summary(kind):
         values = sorted(second["latency_ns"][kind]["p99"] / 1e6 for second in seconds)
         return f"{kind}s: median {values[len(values) // 2]:.1f} ms, worst {values[-1]:.1f} ms"
 
     errors = dict(sum((Counter(second["errors"]) for second in seconds), Counter())) or "no"
-    return f"p99 per {interval} s interval: {summary('read')}; {summary('write')}; {errors} errors"
+    return f"p99 per second: {summary('read')}; {summary('write')}; {errors} errors"
 
 
 def restart(keys=1_000_000):
@@ -133,29 +134,45 @@ def disk_speed(megabytes=300):
         return megabytes / (time.monotonic() - began)
 
 
+def latencies(report):
+    def summary(kind):
+        return f"{kind}s " + " / ".join(f"{report['latency_ns'][kind][name] / 1e6:.2f}" for name in ("p50", "p99"))
+
+    return f"p50 / p99 in ms: {summary('read')}, {summary('write')}; {report['errors'] or 'no'} errors"
+
+
+def steady(keys=100_000, value_bytes=100):
+    form(3)
+    data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
+    result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
+    time.sleep(5)
+    print(latencies(result(bench(*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "20s"))))
+
+
 def join(keys=300_000, value_bytes=1000):
     print(f"the disk writes {disk_speed():.0f} MB/s")
     form(3)
     data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
     result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
-    # One second has only 50 writes, which is too few for a p99.
-    load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "5s"]
-    for number, has_clients in [(3, False), (4, True)]:
-        time.sleep(15)  # lets compactions and the removal of moved data finish
+    load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--connections", 12, "--duration"]
+    # The join with clients comes first, because the removal of moved data would distort the latencies before it.
+    for number, has_clients in [(3, True), (4, False)]:
+        time.sleep(20)  # lets compactions and the removal of moved data finish
         if has_clients:
-            print("before:", p99([result(bench(*load)) for _ in range(3)], 5))
+            print("before:", latencies(result(bench(*load, "15s"))))
+        clients = bench(*load, "1h") if has_clients else None
         start(number)
         until(lambda: len(members(status(number))) == len(running), 0.01)
-        during, began = [], time.monotonic()
-        while status(number)["changing"]:
-            during.append(result(bench(*load)) if has_clients else time.sleep(0.05))
-        seconds = time.monotonic() - began
+        seconds = until(lambda: not status(number)["changing"])
+        if clients:
+            clients.terminate()
         slots = next(it["slots"] for it in members(status()) if it["clients"] == address(number))
         least = keys * (len("bench:000000000000") + value_bytes) * slots / 16384
         print(f"{least / 1e6:.0f} MB of keys and values in {seconds:.1f} s ({least / 1e6 / seconds:.0f} MB/s),",
               f"{received(number) / least:.2f} times as many bytes received;",
-              p99(during, 5) if has_clients and during else "no clients", flush=True)
-    print("while the moved data is removed:", p99([result(bench(*load))], 5))
+              latencies(result(clients)) if clients else "no clients", flush=True)
+        if clients:
+            print("while the moved data is removed:", latencies(result(bench(*load, "15s"))))
 
 
 def reclaim(keys=50_000, value_bytes=10_000):
@@ -325,7 +342,7 @@ def crowd(seconds=3):
     sys.exit(errors > 0)
 
 
-parts = {part.__name__: part for part in (restart, join, reclaim, repair, expire, stop, stalls, crowd)}
+parts = {part.__name__: part for part in (restart, steady, join, reclaim, repair, expire, stop, stalls, crowd)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

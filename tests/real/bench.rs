@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::kit::{Node, Scratch, Value, eventually, free_ports, kvnode};
+use crate::kit::{Node, Scratch, Value, eventually, free_ports, kvnode, signal};
 
 /// Runs `kvnode bench` against the server on `port` and returns its JSON output.
 fn bench(port: u16, more: &[&str]) -> Json {
@@ -51,6 +51,31 @@ fn a_benchmark_counts_the_requests_that_the_node_served() {
         (result["operations"] != 0).then_some(result)
     });
     assert!(result["missing"].as_u64() > Some(0) && result["missing"] == result["operations"], "{result}");
+}
+
+#[test]
+fn an_interrupted_benchmark_reports_its_results_so_far() {
+    let scratch = Scratch::new();
+    let ports = free_ports(2);
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    node.start();
+    node.await_members(1);
+    let interrupt = |load: &[&str]| {
+        let (before, address) = (node.info("ops_ok"), format!("127.0.0.1:{}", ports[0]));
+        let mut command = kvnode(&["bench", "--json", "--node", &address, "--duration", "1h"]);
+        let bench = command.args(load).stdout(Stdio::piped()).spawn().expect("kvnode starts");
+        eventually("some requests", || (node.info("ops_ok") > before + 20).then_some(()));
+        signal("INT", &bench.id().to_string());
+        (bench.wait_with_output().expect("kvnode ends"), node.info("ops_ok") - before)
+    };
+    let (output, answered) = interrupt(&["--mix", "set", "--rate", "100"]);
+    let result: Json = serde_json::from_slice(&output.stdout).expect("one JSON object");
+    assert!(output.status.success() && result["operations"] == answered, "{result}");
+    assert!(result["unsent"].as_u64() < Some(10_000), "the rest of the hour was not due: {result}");
+
+    let (output, _) = interrupt(&["--keys", "100000000"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("interrupted while writing the keys"), "{error}");
 }
 
 /// The server pauses for one second during a two-second run. At a fixed rate, every request due during that second is

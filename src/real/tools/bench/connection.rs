@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::sleep;
 
 use crate::real::tls::transport::Exchanged;
 use crate::real::tools::bench::mix::{Kind, Requests};
@@ -41,7 +41,9 @@ pub struct Run {
     /// The target rate in requests per second, or `None` if each reply triggers the next request.
     pub rate: Option<u64>,
     pub begin: Instant,
-    pub end: Instant,
+    planned_end: Instant,
+    /// When the user interrupted the run.
+    pub interrupted: OnceLock<Instant>,
     pub value_bytes: usize,
     /// Random bytes from which values are sliced.
     filler: Vec<u8>,
@@ -65,11 +67,23 @@ impl Run {
             depth,
             rate,
             begin,
-            end: begin + duration,
+            planned_end: begin + duration,
+            interrupted: OnceLock::new(),
             value_bytes,
             filler: (0..value_bytes + STARTS).map(|_| requests.below(256) as u8).collect(),
             ticks: (0..connections).map(|_| Notify::new()).collect(),
             done: AtomicU64::new(0),
+        }
+    }
+
+    pub fn end(&self) -> Instant {
+        self.interrupted.get().map_or(self.planned_end, |&at| at.min(self.planned_end))
+    }
+
+    /// Waits until the last replies are overdue. An interruption can bring the end forward at any time.
+    async fn overdue(&self) {
+        while let Some(left) = (self.end() + GRACE).checked_duration_since(Instant::now()) {
+            sleep(left.min(GRACE)).await;
         }
     }
 
@@ -84,10 +98,10 @@ impl Run {
     pub fn keep_time(&self) {
         let Some(rate) = self.rate else { return };
         for (number, tick) in (0..).zip(self.ticks.iter().cycle()) {
-            let due = self.due(number, rate).min(self.end);
+            let due = self.due(number, rate).min(self.end());
             thread::sleep(due.saturating_duration_since(Instant::now()));
             tick.notify_one();
-            if due == self.end {
+            if due >= self.end() {
                 break;
             }
         }
@@ -146,20 +160,24 @@ impl Connection {
 
     /// Sends requests until the end of the run. On error, fails over to the next node.
     pub async fn run(mut self) {
-        let deadline = (self.run.end + GRACE).into();
+        let run = self.run.clone();
         while !self.has_ended {
-            let result = timeout_at(deadline, self.converse()).await;
+            let result = tokio::select! {
+                biased;
+                result = self.converse() => Some(result),
+                () = run.overdue() => None,
+            };
             let open = self.open.drain(..).filter(|open| open.what != What::LogIn).count() as u64;
             match result {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => {
+                Some(Ok(())) => {}
+                Some(Err(_)) => {
                     self.tally.borrow_mut().failed("DISCONNECTED", open.max(1));
                     self.output.clear();
                     self.input.clear();
                     self.node += 1;
                     sleep(PAUSE).await;
                 }
-                Err(_) => return self.tally.borrow_mut().failed("UNANSWERED", open),
+                None => return self.tally.borrow_mut().failed("UNANSWERED", open),
             }
         }
     }
@@ -200,7 +218,7 @@ impl Connection {
         let connections = self.run.ticks.len() as u64;
         while !self.has_ended && self.open.len() < self.run.depth {
             let now = Instant::now();
-            if now >= self.run.end {
+            if now >= self.run.end() {
                 self.end();
                 return;
             }
@@ -222,7 +240,7 @@ impl Connection {
         self.has_ended = true;
         let Some(rate) = self.run.rate else { return };
         let rest = (self.next..).step_by(self.run.ticks.len());
-        let unsent = rest.take_while(|&number| self.run.due(number, rate) < self.run.end).count();
+        let unsent = rest.take_while(|&number| self.run.due(number, rate) < self.run.end()).count();
         self.tally.borrow_mut().unsent += unsent as u64;
     }
 

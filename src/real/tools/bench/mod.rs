@@ -12,6 +12,7 @@ pub mod tally;
 use std::cell::RefCell;
 use std::format;
 use std::io::{self, IsTerminal, Write};
+use std::pin::pin;
 use std::rc::Rc;
 use std::string::{String, ToString};
 use std::sync::Arc;
@@ -24,7 +25,9 @@ use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
+use tokio::time::timeout;
 
+use crate::real::host::signal;
 use crate::real::tools::bench::connection::{Connection, Run};
 use crate::real::tools::bench::mix::{Mix, Requests};
 use crate::real::tools::bench::tally::Tally;
@@ -63,7 +66,10 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
     }
     if plan.mix.reads() && !plan.is_loaded {
         let loading = Plan { rate: None, duration: LOADING, ..plan.clone() };
-        let (tally, _) = measure(&loading, Requests::load(plan.keys), "writing the keys")?;
+        let (tally, run) = measure(&loading, Requests::load(plan.keys), "writing the keys")?;
+        if run.interrupted.get().is_some() {
+            return Err(io::Error::other("interrupted while writing the keys; try again with fewer --keys"));
+        }
         if let Some((word, count)) = tally.errors.first_key_value() {
             return Err(io::Error::other(format!(
                 "{count} of {} keys could not be written: {word}; try again with fewer --connections",
@@ -71,7 +77,8 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
             )));
         }
     }
-    let (tally, seconds) = measure(plan, Requests::endless(plan.mix, plan.keys), "measuring")?;
+    let (tally, run) = measure(plan, Requests::endless(plan.mix, plan.keys), "measuring")?;
+    let seconds = (run.end() - run.begin).as_secs_f64();
     if !as_json {
         return Ok(tally.text(seconds));
     }
@@ -95,8 +102,8 @@ fn settings(plan: &Plan) -> Map<String, Value> {
     fields
 }
 
-/// Sends `requests` according to `plan`. Returns the results and the elapsed time in seconds.
-fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally, f64)> {
+/// Sends `requests` according to `plan`. Ctrl-C ends the run early.
+fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally, Arc<Run>)> {
     let shape = (plan.connections, plan.pipeline);
     let run = Run::new(&plan.nodes, shape, plan.rate, plan.duration, (plan.value_bytes, &mut requests));
     let run = Arc::new(run);
@@ -111,8 +118,13 @@ fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally
     let clock = run.clone();
     thread::spawn(move || clock.keep_time());
     let (mut shown, mut done) = (Instant::now(), 0);
+    let (runtime, mut stop) = (runtime()?, pin!(signal::stop(false)));
     while !threads.iter().all(thread::JoinHandle::is_finished) {
-        thread::sleep(GLANCE);
+        if run.interrupted.get().is_some() {
+            thread::sleep(GLANCE);
+        } else if runtime.block_on(async { timeout(GLANCE, &mut stop).await }).is_ok() {
+            run.interrupted.get_or_init(Instant::now);
+        }
         if shown.elapsed() >= Duration::from_secs(1) && io::stderr().is_terminal() {
             let now = run.done.load(Ordering::Relaxed);
             let rate = (now - done) as f64 / shown.elapsed().as_secs_f64();
@@ -124,12 +136,11 @@ fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally
     if done > 0 {
         let _closed = write!(io::stderr(), "\r\x1b[K");
     }
-    let seconds = run.begin.elapsed().min(plan.duration).as_secs_f64();
     let mut all = Tally::default();
     for thread in threads {
         all.add(&thread.join().expect("a benchmark thread panicked")?);
     }
-    Ok((all, seconds))
+    Ok((all, run))
 }
 
 /// Runs the given connections on the current thread.
