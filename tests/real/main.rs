@@ -20,7 +20,7 @@
 //! - `settings`: settings that change across a restart, and keys at their size limit.
 //! - `garbage`: invalid input on both ports.
 //! - `crowds`: thousands of connections, and clients that do not read their replies.
-//! - `memory`: the limit on the memory held for clients.
+//! - `memory`: the limit on the memory held for clients, and huge pages.
 //! - `faulty_disk`: hung and full disks.
 //! - `admin`: the HTTP port.
 //! - `backup`: backups of running nodes, and restores of a single node or a whole cluster.

@@ -28,6 +28,15 @@ fn assert_evicted(mut client: Client) {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_node_does_not_use_huge_pages() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.process().id()));
+    assert!(status.expect("the node is running").contains("THP_enabled:\t0"));
+}
+
+#[test]
 fn every_way_of_holding_memory_counts() {
     let scratch = Scratch::new();
     let node = node(&scratch);

@@ -12,6 +12,7 @@ pub mod error;
 pub mod first_seed;
 pub mod folder;
 pub mod histogram;
+pub mod huge_pages;
 pub mod inbox;
 pub mod info;
 pub mod jobs;

@@ -24,7 +24,7 @@ use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
-use crate::real::host::{clock, descriptors, first_seed, folder, signal};
+use crate::real::host::{clock, descriptors, first_seed, folder, huge_pages, signal};
 use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
@@ -49,6 +49,7 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S
     if !clock::is_set() {
         return Err(ServeError::Clock);
     }
+    huge_pages::disable();
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         signal::survive_hangups()?;
