@@ -65,7 +65,7 @@ fn an_interrupted_benchmark_reports_its_results_so_far() {
         let mut command = kvnode(&["bench", "--json", "--node", &address, "--duration", "1h"]);
         let bench = command.args(load).stdout(Stdio::piped()).spawn().expect("kvnode starts");
         eventually("some requests", || (node.info("ops_ok") > before + 20).then_some(()));
-        signal("INT", &bench.id().to_string());
+        signal("-INT", &bench.id().to_string());
         (bench.wait_with_output().expect("kvnode ends"), node.info("ops_ok") - before)
     };
     let (output, answered) = interrupt(&["--mix", "set", "--rate", "100"]);

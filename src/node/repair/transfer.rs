@@ -57,7 +57,7 @@ const INGESTS_FROM: u64 = 16;
 pub const ENTRY_OVERHEAD: usize = 64;
 /// The longest wait for a page that is known to be slow, as a multiple of `suspect_after`.
 const PATIENCE_MAX: u64 = 8;
-/// The longest time for which a request holds up those to other sources. A distant or silent source must not stall them.
+/// The longest time for which a request holds up those to other sources, in case its source is distant or silent.
 const TURN_MAX: Duration = Duration::from_millis(2);
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
