@@ -31,7 +31,7 @@ const CONFIRMED_AFTER: u64 = 8;
 /// A smaller lead does less harm than leaving expired keys on disk would.
 const HARMFUL_LEAD: Duration = Duration::from_secs(60);
 /// The wall clock has jumped if it has gained or lost more than this against the monotonic clock.
-const JUMP: Duration = Duration::from_millis(100);
+pub const JUMP: Duration = Duration::from_millis(100);
 
 /// A request for the time. The reply repeats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -44,6 +44,11 @@ pub struct TimeQuestion {
 impl TimeQuestion {
     pub fn new(view: &ClusterView, now: Now) -> TimeQuestion {
         TimeQuestion { run: view.own_news().card.generation, asked: now.mono.since(Instant::ZERO) }
+    }
+
+    /// Returns when the question was asked, by the asker's monotonic clock.
+    pub fn asked(&self) -> Instant {
+        Instant(self.asked.0)
     }
 }
 
@@ -177,7 +182,7 @@ impl PeerClocks {
         view: &ClusterView,
         now: Now,
     ) {
-        let asked = Instant(question.asked.0);
+        let asked = question.asked();
         let is_old = self.replies.iter().any(|reply| reply.from == from && reply.asked >= asked);
         if question.run == view.own_news().card.generation && asked <= now.mono && !is_old {
             let shares_host = |node| {

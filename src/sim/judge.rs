@@ -17,6 +17,7 @@
 //!   The [`footprint`] shows whether the nodes need ever more space, and their [`spending`] what they send.
 //! - The judge counts the votes behind all [`decisions`], and checks that late [`forwards`] have no effect.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
+//! - The errors of the [`clocks`] determine how early or late a value may expire.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
 //!   scenario's expectations, and so does the [`cost`] of its layout changes. [`figures`] checks percentiles.
@@ -30,6 +31,7 @@ pub mod chain;
 pub mod challenge;
 pub mod changes;
 pub mod check;
+pub mod clocks;
 pub mod cost;
 pub mod decisions;
 pub mod expect;
@@ -52,6 +54,7 @@ pub mod stable;
 pub mod steady;
 pub mod vote_ledger;
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::format;
 use std::vec::Vec;
@@ -75,6 +78,7 @@ use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check::finding::{Check, Finding};
+use crate::sim::judge::clocks::Clocks;
 use crate::sim::judge::cost::ChangeCost;
 use crate::sim::judge::decisions::Decisions;
 use crate::sim::judge::footprint::Footprint;
@@ -115,6 +119,7 @@ pub struct Judge {
     rehearsals: Rehearsals,
     vote_ledger: VoteLedger,
     chains: Chains,
+    clocks: Clocks,
     decisions: Decisions,
     forwards: Forwards,
     adoptions: Adoptions,
@@ -145,6 +150,7 @@ impl Judge {
             rehearsals: Rehearsals::new(scenario.rehearse, seed),
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
+            clocks: Clocks::default(),
             decisions: Decisions::default(),
             forwards: Forwards::default(),
             adoptions: Adoptions::new(hosts),
@@ -332,11 +338,12 @@ impl Judge {
             Message::Registered { op, answer } => self.voted(world, from, (to, *op), answer),
             Message::Decision(decision) => self.voted_on_layout(world, from, decision),
             Message::ForwardUntil(forwarding, _) => {
-                let clock_error = world.scenario().clients.first().and_then(|plan| plan.clock_error);
+                let clock_error = world.scenario().clock_error();
                 if let Some((timeout, clock_error)) = forwarding.request.options.timeout.zip(clock_error) {
                     self.forwards.sent((forwarding.op, from, to), now, timeout, clock_error);
                 }
             }
+            Message::Time(question, _) => self.clocks.answered(world, to, *question),
             Message::DeadlineWanted { op, .. } => self.forwards.questioned((*op, to, from), now),
             Message::Forwarded { op, outcome: Some(outcome) } => {
                 if let Outcome::Written { dot, .. } | Outcome::Swapped { dot, .. } = **outcome {
@@ -644,6 +651,11 @@ impl Judge {
     /// Returns the adversary, which chooses fault targets.
     pub fn adversary(&self) -> &Adversary {
         &self.adversary
+    }
+
+    /// Returns the history that the checks examine. Unlike [`World::history`], it allows for the errors of the clocks.
+    pub fn history<'a>(&self, world: &'a World) -> Cow<'a, [Operation]> {
+        self.clocks.history(world)
     }
 
     pub fn ghost(&self) -> &Ghost {

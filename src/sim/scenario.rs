@@ -166,7 +166,7 @@ impl Scenario {
     }
 
     /// Returns an upper bound on any node's wall-clock error during the run, or `None` if there is no useful bound.
-    fn clock_error(&self) -> Option<Duration> {
+    pub fn clock_error(&self) -> Option<Duration> {
         let aims = self.adversary.iter().flat_map(|adversary| &adversary.aims).flat_map(|(_, kinds)| kinds);
         let mut drawn = self.swarm.iter().chain(aims).copied().chain(self.rates.iter().map(|rate| rate.kind));
         if drawn.any(|kind| kind == FaultKind::Clock) {

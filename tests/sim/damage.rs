@@ -60,7 +60,8 @@ fn replicas_repair_the_tables_of_a_node_under_load() {
         let (probe, mut ghost) = (probe(&world), judge.ghost().clone());
         // The bits were flipped directly rather than by a fault, so the judge is unaware of the damage.
         ghost.note_bad_disk(1);
-        let mut checks = check::safety(world.scenario(), world.history(), &probe, judge.violations(), &ghost);
+        let mut checks =
+            check::safety(world.scenario(), &judge.history(&world), &probe, judge.violations(), &ghost);
         checks.extend(check::liveness(world.scenario(), &probe));
         let broken: Vec<_> = checks.iter().filter(|check| !check.ok).collect();
         assert!(broken.is_empty(), "seed {seed}: {broken:?}");

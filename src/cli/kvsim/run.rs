@@ -123,7 +123,7 @@ fn write(folder: &Path, scenario: &str, ended: &Ended, setting: &Setting) -> io:
     fs::write(folder.join("run.json"), json::render(ended, setting) + "\n")?;
     fs::write(folder.join("report.txt"), text::render(ended, setting))?;
     let mut lines = BufWriter::new(fs::File::create(folder.join("history.jsonl"))?);
-    for operation in ended.world.history() {
+    for operation in ended.judge.history(&ended.world).iter() {
         writeln!(lines, "{}", history::to_line(operation))?;
     }
     lines.flush()

@@ -48,8 +48,7 @@ fn first_leftover(
 ) -> Option<Finding> {
     let scenario = world.scenario();
     // A node keeps a tombstone until its stamp is in the past, which takes as long as the clocks differ.
-    let has_good_clocks =
-        scenario.clients.iter().all(|plan| plan.clock_error.is_some_and(|error| error < within.divided(8)));
+    let has_good_clocks = scenario.clock_error().is_some_and(|error| error < within.divided(8));
     // A leaver that has lost its disk never delivers its hints, and the members wait an hour for it.
     let mut nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
     let is_postponed = nodes.any(|node| node.awaited_leavers().into_iter().any(|it| world.is_gone(it)));

@@ -48,14 +48,14 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     if let Stop::Budget | Stop::Unsafe = stop {
         return cut_short(simulation);
     }
-    let probe = probe(world);
-    let mut checks = check::safety(scenario, world.history(), &probe, judge.violations(), judge.ghost());
+    let (probe, history) = (probe(world), judge.history(world));
+    let mut checks = check::safety(scenario, &history, &probe, judge.violations(), judge.ghost());
     checks.extend(judge.node_checks());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
     checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
-    checks.push(check::handoff::check(world, judge.ghost()));
+    checks.push(check::handoff::check(world, &history, judge.ghost()));
     checks.extend(check::listing::check(world, judge.ghost()));
-    checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
+    checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, &history));
     checks.extend(judge.cost().check(world));
     checks.extend(expect::absent(&scenario.expect, world.facts(), world.excesses()));
     checks.extend(expect::deadlines(&scenario.expect, |fact| world.first(fact)));
@@ -81,7 +81,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     let mut unrecovered = failed(&recovery);
     let is_stuck = matches!(stop, Stop::Stuck) || !unrecovered.is_empty();
     checks.extend(recovery);
-    let shown = expect::demonstrations(&scenario.expect, scenario.nodes[0].cluster, world.history());
+    let shown = expect::demonstrations(&scenario.expect, scenario.nodes[0].cluster, &history);
     let mut vacuous = vacuous(world);
     vacuous.extend(missed_changes(world, judge.changes()));
     vacuous.extend(failed(&shown));
@@ -107,7 +107,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
 /// Runs the checks that need no recovered cluster. The verdict is `budget` if they all pass.
 pub fn cut_short(Simulation { world, judge }: &Simulation) -> (Verdict, Vec<String>, Vec<Check>) {
     let scenario = world.scenario();
-    let mut checks = check::of_clients(scenario, world.history(), was_short(world), judge.ghost());
+    let mut checks = check::of_clients(scenario, &judge.history(world), was_short(world), judge.ghost());
     checks.push(check::nodes(scenario, judge.violations()));
     checks.extend(judge.node_checks());
     checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));

@@ -103,7 +103,8 @@ impl Heals {
             let findings = checks.into_iter().flat_map(|check| check.findings).chain(why).collect();
             return Err(Unhealed { verdict: Verdict::Liveness, reasons, findings });
         }
-        let checks = check::of_world(world.scenario(), world.history(), &found, judge.violations(), ghost);
+        let checks =
+            check::of_world(world.scenario(), &judge.history(world), &found, judge.violations(), ghost);
         let broken = failed(&checks);
         if broken.is_empty() {
             return Ok(());

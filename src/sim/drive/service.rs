@@ -128,7 +128,6 @@ fn plan(nodes: &[usize], start: Instant) -> ClientPlan {
         options: Options::default(),
         sessions: false,
         retry: 0,
-        clock_error: None,
         script: Script::default(),
     }
 }

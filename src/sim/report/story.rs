@@ -113,8 +113,7 @@ pub fn request(operation: &Operation) -> String {
     };
     let lifetime = match operation.lifetime {
         _ if *kind == Kind::Get => String::new(),
-        Some(Lifetime { sure_until_ns: 0, .. }) => " with an expiry time".into(),
-        Some(window) => format!(" until {}", Instant(window.sure_until_ns.midpoint(window.over_from_ns))),
+        Some(Lifetime { sure_until_ns, .. }) => format!(" until {}", Instant(sure_until_ns)),
         None if *kind == Kind::Expire => " never".into(),
         None => String::new(),
     };

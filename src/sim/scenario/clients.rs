@@ -239,7 +239,6 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
         options: options(group, stage)?,
         sessions: group.sessions,
         retry: within("retry", &group.retry, 0, 0, RETRY_MAX)?,
-        clock_error: None,
         script: Script::default(),
     })
 }

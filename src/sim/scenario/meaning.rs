@@ -55,7 +55,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
     }
     let casualties = file.run.casualties.as_ref();
     let dying = casualties.iter().flat_map(|it| &it.nodes);
-    let mut scenario = Scenario {
+    let scenario = Scenario {
         founders,
         name: ScenarioName(file.name.unwrap_or_else(|| name.into())),
         duration: casualties.and_then(|it| it.at).map_or(duration, |at| at.0.clamp(Duration(1), duration)),
@@ -94,8 +94,6 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         let message = "a run with casualties cannot check all of these expectations".into();
         return refuse(first.span(), message, "cleanup, facts, at_least and idle in [expect]");
     }
-    let clock_error = scenario.clock_error();
-    scenario.clients.iter_mut().for_each(|plan| plan.clock_error = clock_error);
     Ok(scenario)
 }
 

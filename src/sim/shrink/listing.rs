@@ -39,15 +39,10 @@ pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
 /// Returns the plan for a run of `scenario`. `text` is the contents of the scenario file. The function repeats the run
 /// if its timing was not recorded (see [`recording`]).
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
-    let mut history = ended.world.history().iter();
-    if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
+    if ended.world.timing().is_known() {
         return plan(text, ended, failure);
     }
-    // In a history, a value's expiry time is a range whose width depends on the assumed clock error. With an assumed
-    // error of zero, each range collapses to the exact expiry time.
-    let mut scenario = Scenario::clone(&recording(scenario));
-    scenario.clients.iter_mut().for_each(|plan| plan.clock_error = Some(Duration::ZERO));
-    let again = run::run(Arc::new(scenario), ended.seed, false, &mut |_| {});
+    let again = run::run(recording(scenario), ended.seed, false, &mut |_| {});
     plan(text, &again, failure)
 }
 

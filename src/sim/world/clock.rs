@@ -102,6 +102,18 @@ pub fn virtual_time(at: WallTime) -> Instant {
     Instant(at.0.saturating_sub(EPOCH))
 }
 
+/// A period in which no fault changes a node's clocks, so that their errors change linearly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Stretch {
+    pub from: Instant,
+    /// `None` if the period has not ended.
+    pub to: Option<Instant>,
+    /// The wall clock's lead over virtual time at the beginning and at the end, in nanoseconds.
+    pub wall: [i64; 2],
+    /// The time that the monotonic clock has gained since the start of the run, at the beginning and at the end.
+    pub mono: [i64; 2],
+}
+
 /// The clocks of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clock {
@@ -110,7 +122,9 @@ pub struct Clock {
     mono_rate: u64,
     wall_rate: u64,
     wall_offset: i64,
+    mono_offset: u64,
     faults: Vec<(usize, Which, ClockFault)>,
+    past: Vec<Stretch>,
 }
 
 impl Clock {
@@ -132,7 +146,9 @@ impl Clock {
             mono_rate,
             wall_rate,
             wall_offset,
+            mono_offset,
             faults: Vec::new(),
+            past: Vec::new(),
         }
     }
 
@@ -183,8 +199,21 @@ impl Clock {
         self.faults.iter().map(|(fault, _, _)| *fault)
     }
 
+    /// Returns the errors of both clocks from the start of the run until `now`.
+    pub fn stretches(&self, now: Instant) -> Vec<Stretch> {
+        self.past.iter().copied().chain([self.last_stretch(now)]).collect()
+    }
+
+    fn last_stretch(&self, now: Instant) -> Stretch {
+        let from = self.wall.since.max(self.mono.since);
+        let errors =
+            |line: Line, zero: u64| [from, now].map(|at| line.read(at).wrapping_sub(zero + at.0) as i64);
+        Stretch { from, to: None, wall: errors(self.wall, EPOCH), mono: errors(self.mono, self.mono_offset) }
+    }
+
     /// Adds `by` nanoseconds to a clock's reading and recomputes its rate from the active faults.
     fn change(&mut self, which: Which, by: i64, now: Instant) {
+        self.past.push(Stretch { to: Some(now), ..self.last_stretch(now) });
         let own = self.faults.iter().filter(|(_, clock, _)| *clock == which).map(|(_, _, what)| *what);
         let (mut ppm, mut frozen) = (0, false);
         for what in own {

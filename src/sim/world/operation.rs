@@ -200,22 +200,29 @@ pub enum Class {
     Unknown,
 }
 
-/// The window of virtual time within which a value expires. The exact time depends on the nodes' clocks, which are
-/// inaccurate.
+/// The window of virtual time within which a value expires. A world records the exact time, and the judge widens it by
+/// the errors of the nodes' clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lifetime {
     /// The time until which every node is guaranteed to return the value.
     pub sure_until_ns: u64,
     /// The time from which no node returns the value.
     pub over_from_ns: u64,
+    /// The most that any two clocks have differed during the run.
+    #[serde(default)]
+    pub spread_ns: u64,
 }
 
 impl Lifetime {
-    /// Returns the lifetime of a value that expires at `until`, if clocks are off by up to `error`. An `error` of
-    /// `None` means that the error is unbounded.
-    pub fn new(until: Instant, error: Option<Duration>) -> Lifetime {
-        let Some(error) = error else { return Lifetime { sure_until_ns: 0, over_from_ns: u64::MAX } };
-        Lifetime { sure_until_ns: until.0.saturating_sub(error.0), over_from_ns: (until + error).0 }
+    /// Returns the lifetime of a value that expires at `until`, if clocks are always off by up to `error`.
+    pub fn new(until: Instant, error: Duration) -> Lifetime {
+        let (sure_until_ns, over_from_ns) = (until.0.saturating_sub(error.0), (until + error).0);
+        Lifetime { sure_until_ns, over_from_ns, spread_ns: error.0.saturating_mul(2) }
+    }
+
+    /// Returns how far apart two writes must be for their timestamps to show their order.
+    pub fn margin(&self) -> u64 {
+        self.spread_ns.max(self.over_from_ns.saturating_sub(self.sure_until_ns))
     }
 }
 

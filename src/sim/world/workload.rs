@@ -242,7 +242,7 @@ impl Client {
             expected,
             context,
             request,
-            lifetime: until.map(|until| Lifetime::new(until, plan.clock_error)),
+            lifetime: until.map(|until| Lifetime::new(until, Duration::ZERO)),
             node,
             due,
             start,

@@ -18,13 +18,13 @@ use crate::sim::world::fault::spans;
 use crate::sim::world::operation::{End, Operation};
 
 /// Checks the operations that cannot have been affected by a fault.
-pub fn check(world: &World, ghost: &Ghost) -> Check {
+pub fn check(world: &World, history: &[Operation], ghost: &Ghost) -> Check {
     let scenario = world.scenario();
     // A node may stay down after the fault that stopped it has ended.
     let faults = spans(world.faults(), world.effects(), world.now());
     let troubles: Vec<(Instant, Instant)> = faults.chain(ghost.outages(world.now())).collect();
     let (cluster, n, within) = (scenario.nodes[0].cluster, scenario.replicas(), scenario.news_within());
-    check_calm(cluster, world.history(), n, within, &troubles, ghost)
+    check_calm(cluster, history, n, within, &troubles, ghost)
 }
 
 /// Checks the operations that no fault can have affected. A fault cannot affect an operation that completed before the

@@ -55,10 +55,9 @@ fn find_hidden(history: &[&Operation], findings: &mut Findings) {
         let Some(writes) = writes.get(&read.key) else { continue };
         let begun = writes.partition_point(|(write, _)| Some(write.start) <= read.end);
         let Some(&(last, others_ended)) = writes[..begun].last() else { continue };
-        let Some(lifetime) = last.lifetime.filter(|lifetime| lifetime.sure_until_ns > 0) else { continue };
-        let margin = lifetime.over_from_ns.saturating_sub(lifetime.sure_until_ns);
+        let Some(lifetime) = last.lifetime else { continue };
         let rank = values.iter().position(|value| Some(value) == last.put());
-        if others_ended.saturating_add(margin) < last.start.0
+        if others_ended.saturating_add(lifetime.margin()) < last.start.0
             && rank.is_some_and(|rank| rank > 0 || *is_deleted)
         {
             let text = || format!("{read} found that another sibling hides the last write: {last}");
@@ -93,8 +92,7 @@ fn last_persisted<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'
     let writes = || operations.iter().copied().filter(|one| one.is_write() && one.class() != Class::Rejected);
     let put = writes().rfind(|write| write.kind != Kind::Expire).filter(|write| write.kind == Kind::Put)?;
     let lifetime = put.lifetime?;
-    let margin = lifetime.over_from_ns.saturating_sub(lifetime.sure_until_ns);
-    let precedes = |first, second: &Operation| end(first).saturating_add(margin) < second.start.0;
+    let precedes = |first, second: &Operation| end(first).saturating_add(lifetime.margin()) < second.start.0;
     let mut later = writes().filter(|&write| !core::ptr::eq(write, put) && !precedes(write, put));
     let is_persist = |write: &Operation| write.kind == Kind::Expire && write.lifetime.is_none();
     let is_in_time = |write: &&Operation| {
@@ -126,7 +124,7 @@ mod tests {
         sample.write(Kind::Put, None);
         sample.read();
         let mut is_ok = |error, is_hidden| {
-            let lifetime = Lifetime::new(Instant(1 << 50), Some(Duration(error)));
+            let lifetime = Lifetime::new(Instant(1 << 50), Duration(error));
             sample.history[..2].iter_mut().for_each(|put| put.lifetime = Some(lifetime));
             let End::Found { is_deleted, .. } = &mut sample.history[2].result else { panic!("no read") };
             *is_deleted = is_hidden;
@@ -146,7 +144,7 @@ mod tests {
         *result = 1;
         sample.history.push(persist);
         let verdict = |sample: &mut Sample, until| {
-            sample.history[0].lifetime = Some(Lifetime::new(Instant(until), Some(Duration::ZERO)));
+            sample.history[0].lifetime = Some(Lifetime::new(Instant(until), Duration::ZERO));
             held(&sample.history, &sample.probe()).map(|check| check.ok)
         };
         assert_eq!(verdict(&mut sample, 1 << 42), Some(true));
@@ -162,15 +160,9 @@ mod tests {
         assert_eq!(check(&sample.history), None);
         let start = sample.history[1].start;
         for (until, error, ok) in [(start.0 + 1, 0, true), (start.0, 0, false), (start.0, 1, true)] {
-            let lifetime = Lifetime::new(Instant(until), Some(Duration(error)));
+            let lifetime = Lifetime::new(Instant(until), Duration(error));
             sample.history[0].lifetime = Some(lifetime);
             assert_eq!(check(&sample.history).map(|check| check.ok), Some(ok));
         }
-        sample.history[0].lifetime = Some(Lifetime::new(start, None));
-        assert_eq!(
-            check(&sample.history).map(|check| check.ok),
-            Some(true),
-            "the check should pass if clock error is unbounded"
-        );
     }
 }

@@ -155,8 +155,8 @@ mod tests {
                 passes(&sample.history)
             })
         };
-        assert_eq!(outcomes(1_000, Some(Duration::ZERO)), [true, false]);
-        assert_eq!(outcomes(0, Some(Duration::ZERO)), [false, true]);
-        assert_eq!(outcomes(0, Some(Duration(1))), [true, true]);
+        assert_eq!(outcomes(1_000, Duration::ZERO), [true, false]);
+        assert_eq!(outcomes(0, Duration::ZERO), [false, true]);
+        assert_eq!(outcomes(0, Duration(1)), [true, true]);
     }
 }

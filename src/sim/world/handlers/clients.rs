@@ -99,7 +99,7 @@ impl World {
             _ => None,
         };
         if let Some(until) = until.filter(|_| !operation.is_strong) {
-            operation.lifetime = Some(Lifetime::new(clock::virtual_time(until), plan.clock_error));
+            operation.lifetime = Some(Lifetime::new(clock::virtual_time(until), Duration::ZERO));
         }
         let is_unsorted = match &outcome {
             Some(Outcome::Found { values, .. }) => !values.is_sorted_by(|one, next| one.stamp >= next.stamp),

@@ -44,8 +44,6 @@ pub struct ClientPlan {
     /// The maximum number of retries for a write with an unknown outcome. Each retry reuses the first attempt's ID and
     /// goes to a different node. If the limit is nonzero, every write has an ID.
     pub retry: u32,
-    /// The maximum error of any node's wall clock during the run, or `None` if the error is unbounded.
-    pub clock_error: Option<Duration>,
     /// The operations that the scenario lists, if any. Clients with a script generate no operations of their own and
     /// ignore `keys`, `choice`, `pace` and `mix`.
     pub script: Script,

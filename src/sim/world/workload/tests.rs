@@ -35,7 +35,6 @@ fn plan() -> ClientPlan {
         options: Options::default(),
         sessions: false,
         retry: 0,
-        clock_error: None,
         script: Script::default(),
     }
 }

@@ -139,7 +139,7 @@ fn an_expiry_need_not_create_the_next_known_revision() {
         ("get", 9, 10, last_before(1) + 9),
     ];
     let mut history: Vec<Operation> = lines.iter().map(operation).collect();
-    let lifetime = Some(Lifetime { sure_until_ns: 3, over_from_ns: 4 });
+    let lifetime = Some(Lifetime { sure_until_ns: 3, over_from_ns: 4, spread_ns: 1 });
     (history[0].lifetime, history[2].lifetime) = (lifetime, lifetime);
     assert_eq!(judge(ClusterId(1), &history).held, Held::Holds);
     history.remove(2);
