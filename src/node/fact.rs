@@ -236,7 +236,7 @@ facts! {
     CoordinatorCutOff = "coordinator_cut_off",
     /// A node routed a write again, because its coordinator had handed it back or was no longer a replica.
     ForwardedElsewhere = "forwarded_elsewhere",
-    /// A node that had just resumed rejected a request with an ID, because the request may have waited too long.
+    /// A node did not apply a request with an ID, because the key may have forgotten another attempt in the meantime.
     StaleRequest = "stale_request",
     /// A node that could not store a new layout forwarded a request to another node.
     OutdatedForwarded = "outdated_forwarded",

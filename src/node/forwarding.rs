@@ -61,7 +61,24 @@ impl Deadline {
     }
 }
 
+/// Returns the timeout of a forwarded request. It is shorter than the sender's, so that the recipient's reply can still
+/// arrive in time. That reply is more informative than a local timeout.
+pub fn recipients_timeout(timeout: Duration) -> Duration {
+    timeout.saturating_mul(7).divided(8).max(Duration(1))
+}
+
 impl Forwarding {
+    /// Returns how long ago the sender first forwarded the request. Its timeout and its deadline reveal this.
+    pub fn age(&self, deadline: Option<Deadline>, now: Now) -> Duration {
+        let remaining = match deadline {
+            Some(Deadline::Wall(wall)) => wall.0.saturating_sub(now.wall.0),
+            Some(Deadline::Confirmed(reading)) => reading.0.saturating_sub(now.mono.0),
+            None => return Duration::ZERO,
+        };
+        let senders_timeout = self.request.options.timeout.unwrap_or_default().saturating_mul(8).divided(7);
+        Duration(senders_timeout.0.saturating_sub(remaining))
+    }
+
     /// Returns whether the sender may have given up. `suspension` is the time for which the recipient has just been
     /// suspended, if any. It reveals a late write even if the sender's clock is ahead or there is no deadline.
     pub fn may_be_late(&self, deadline: Option<Deadline>, suspension: Option<Duration>, now: Now) -> bool {

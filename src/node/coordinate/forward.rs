@@ -27,7 +27,7 @@ use crate::node::coordinate::choose;
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
-use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
+use crate::node::forwarding::{ClockReading, Deadline, Forwarding, recipients_timeout};
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
@@ -46,6 +46,8 @@ pub struct Way {
     pub tried: PerReplica<NodeId>,
     /// The replica that must take the request after all, because no other is more likely to succeed.
     pub insists_on: Option<NodeId>,
+    /// How long the request has been on its way, as far as this node can tell.
+    pub age: Duration,
 }
 
 impl Way {
@@ -170,10 +172,8 @@ impl Forwards {
         let to = to.ok_or(Rejection::NO_COORDINATOR)?;
         let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
-        // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. The
-        // replica's reply is more informative than a local timeout.
         request.options = Options::from(consistency);
-        request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
+        request.options.timeout = Some(recipients_timeout(consistency.timeout));
         let op = ctx.begin_op(deadline);
         let usual = ctx.responses.write_patience(request.command.value_bytes());
         let late = ctx.wait(op, ctx.patience(route.slot, usual));
@@ -247,7 +247,8 @@ impl Forwards {
             && ctx.now.mono < forward.deadline
             && let Some(way) = forward.way.clone().after_rejection(node, why, &forward.request.key, ctx)
         {
-            let Forward { asker, zone, mut request, deadline, .. } = forward;
+            let Forward { asker, zone, mut request, started, deadline, .. } = forward;
+            let way = Way { age: Duration(way.age.0.saturating_add(ctx.now.mono.since(started).0)), ..way };
             request.options.timeout = Some(deadline.since(ctx.now.mono));
             return Some(HandedBack { asker, way, zone, request });
         }

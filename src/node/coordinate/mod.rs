@@ -143,7 +143,7 @@ impl Coordinator {
             return Ok(());
         }
         if is_register {
-            return self.registers.begin(asker, request, &consistency, replica, ctx);
+            return self.registers.begin(asker, request, way.age, &consistency, replica, ctx);
         }
         if matches!(request.command, Command::Alter(_)) {
             return Err(Rejection::NotRegister);
@@ -234,6 +234,7 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        let age = forwarding.age(deadline, ctx.now);
         let may_be_late = forwarding.may_be_late(deadline, ctx.timers.suspension(ctx.now.mono), ctx.now);
         let Forwarding { op, life, hops, zone, request } = forwarding;
         if life != ctx.identity.generation && Some(life) != ctx.arrivals.previous {
@@ -243,7 +244,7 @@ impl Coordinator {
             ctx.fact(Fact::StaleForward);
             return ctx.send(sender.node, Message::Forwarded { op, outcome: None });
         }
-        let (asker, way) = (Asker::Peer { node: sender.node, op }, Way::forwarded(hops));
+        let (asker, way) = (Asker::Peer { node: sender.node, op }, Way { age, ..Way::forwarded(hops) });
         if !request.command.is_write() {
             // Repeating a read is harmless, and its result may be too large to remember.
             return self.begin(asker, way, &zone, request, replica, ctx);

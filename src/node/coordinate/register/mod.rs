@@ -17,6 +17,7 @@
 //! [`quorum::register`]: crate::quorum::register
 
 pub mod change;
+pub mod evictions;
 pub mod hand;
 pub mod round;
 mod space;
@@ -35,6 +36,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::register::evictions::{EvictionBatch, Evictions};
 use crate::node::coordinate::register::hand::Hand;
 use crate::node::coordinate::register::round::{
     Fate, ProposedChange, RegisterTask, Round, RoundPhase, with_replicas,
@@ -70,15 +72,18 @@ pub struct Registers {
     /// A map from each outstanding query to its register's key.
     questions: SortedMap<OpId, Bytes>,
     hand: Hand,
+    evictions: Evictions,
     /// The highest ballot round that this node has used or learned of.
     highest: u64,
 }
 
 impl Registers {
+    /// Starts or queues a request that reached its first node `age` ago.
     pub fn begin(
         &mut self,
         asker: Asker,
         request: Request,
+        age: Duration,
         consistency: &Consistency,
         replica: &mut Replica,
         ctx: &mut Context,
@@ -95,8 +100,10 @@ impl Registers {
         }
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
+        // The request may have waited through a suspension of this node.
+        let age = age.max(ctx.timers.suspension(ctx.now.mono).unwrap_or_default());
         let key = request.key.clone();
-        self.tasks.insert(op, RegisterTask { asker, request, started, deadline, is_sent: false });
+        self.tasks.insert(op, RegisterTask { asker, request, age, started, deadline, is_sent: false });
         match self.rounds.get_mut(&key) {
             Some(round) => round.next.push(op),
             None => self.start(&key, [op].into(), replica, ctx),
@@ -188,11 +195,20 @@ impl Registers {
         round.deletes_expired = change::has_expired(base, now);
         let mut state = base.clone();
         round.outcomes.clear();
+        round.evicted = self.evictions.batch(key, base, ctx);
         for &op in &round.tasks {
-            if let Some(task) = self.tasks.get(&op) {
-                let outcome = change::apply(&mut state, &task.request, now, &mut replica.numbering, ctx);
-                round.outcomes.push((op, outcome));
+            let Some(task) = self.tasks.get(&op) else { continue };
+            let id = task.request.id.filter(|_| task.request.command.is_write());
+            if id.is_some_and(|id| {
+                self.evictions.may_hide(key, &state, &round.evicted, id, task.began(ctx.now))
+            }) {
+                ctx.fact(Fact::StaleRequest);
+                round.outcomes.push((op, unknown(&round.poll)));
+                continue;
             }
+            let outcome = change::apply(&mut state, &task.request, now, &mut replica.numbering, ctx);
+            round.outcomes.push((op, outcome));
+            round.evicted.note(&state);
         }
         (state != *base).then_some(state)
     }
@@ -294,6 +310,7 @@ impl Registers {
             }
             RoundPhase::Accept(state) if round.poll.is_chosen() => {
                 let (state, replicas) = (state.clone(), round.poll.acks());
+                self.evictions.keep(key, &round.evicted, ctx.now.wall);
                 self.hand.put(key, state, &ctx.config.limits);
                 self.finish(key, replicas, replica, ctx);
             }
@@ -351,7 +368,8 @@ impl Registers {
         let next = match round.fate(base) {
             Fate::Included(outcomes) => {
                 ctx.fact(Fact::RegisterRecognised);
-                round.outcomes = outcomes;
+                // The last batch need not be the one that was chosen.
+                (round.outcomes, round.evicted) = (outcomes, EvictionBatch::default());
                 is_settled = true;
                 None
             }

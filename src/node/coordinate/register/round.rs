@@ -4,12 +4,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::id::OpId;
-use crate::base::time::{Duration, Instant};
+use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
+use crate::node::coordinate::register::evictions::EvictionBatch;
 use crate::node::message::NO_REPLY;
 use crate::node::pace::Pace;
 use crate::node::request::{Outcome, Request, Sources};
@@ -21,11 +22,20 @@ use crate::quorum::register::{Poll, RegisterAsk};
 pub struct RegisterTask {
     pub asker: Asker,
     pub request: Request,
+    /// How long the request had been on its way when it `started` on this node.
+    pub age: Duration,
     pub started: Instant,
     pub deadline: Instant,
     /// Whether a state containing the requested change has been sent to the replicas. If so, the outcome is unknown
     /// until a state is chosen.
     pub is_sent: bool,
+}
+
+impl RegisterTask {
+    /// Returns when the request reached its first node, by this node's wall clock.
+    pub fn began(&self, now: Now) -> WallTime {
+        WallTime(now.wall.0.saturating_sub(now.mono.since(self.started).0).saturating_sub(self.age.0))
+    }
 }
 
 /// The current phase of a round.
@@ -65,6 +75,8 @@ pub struct Round {
     pub outcomes: Vec<(OpId, Outcome)>,
     /// Whether the tasks were last applied to an expired value. A round may apply its tasks several times.
     pub deletes_expired: bool,
+    /// The records of earlier requests that the tasks evicted when they were last applied.
+    pub evicted: EvictionBatch,
     /// The number of times other proposers have outbid the round.
     pub disturbed: u32,
     /// The highest ballot that has outbid the round.
@@ -105,6 +117,7 @@ impl Round {
             proposed: Vec::new(),
             outcomes: Vec::new(),
             deletes_expired: false,
+            evicted: EvictionBatch::default(),
             disturbed: 0,
             outbid: RegisterBallot::default(),
         }

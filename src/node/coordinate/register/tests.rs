@@ -19,20 +19,22 @@ struct Proposer {
     key: Bytes,
     /// The ID attached to subsequent requests.
     id: Option<RequestId>,
+    /// How long subsequent requests have been on their way.
+    age: Duration,
 }
 
 impl Proposer {
     fn new() -> Proposer {
         let (bench, registers) = (Bench::new(3), Registers::default());
-        Proposer { bench, registers, key: Bytes::from("strong:k"), id: None }
+        Proposer { bench, registers, key: Bytes::from("strong:k"), id: None, age: Duration::ZERO }
     }
 
     fn begin(&mut self, tag: u64, command: Command) {
         let request = Request { key: self.key.clone(), command, options: Options::default(), id: self.id };
-        let Proposer { bench, registers, .. } = self;
+        let Proposer { bench, registers, age, .. } = self;
         bench.act(|replica, ctx| {
             let (asker, consistency) = (Asker::Client(ClientTag(tag)), Consistency::default());
-            registers.begin(asker, request, &consistency, replica, ctx).expect("all replicas are up");
+            registers.begin(asker, request, *age, &consistency, replica, ctx).expect("all replicas are up");
         });
     }
 
@@ -100,6 +102,58 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     proposer.accept(op);
     assert_eq!(proposer.results(), [2, 3]);
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
+}
+
+/// Queues an increment for each request number, and returns the state after two rounds.
+fn add_with_ids(proposer: &mut Proposer, numbers: impl Iterator<Item = u64>) -> Arc<Siblings> {
+    for number in numbers {
+        proposer.id = Some(RequestId { client: 1, number });
+        proposer.add(number);
+    }
+    let (op, _) = proposer.promise(&Arc::default());
+    proposer.accept(op);
+    let (op, state) = proposer.proposed();
+    proposer.accept(op);
+    state
+}
+
+#[test]
+fn a_hot_key_applies_each_queued_request_once() {
+    let mut proposer = Proposer::new();
+    proposer.age = Duration::from_secs(1);
+    add_with_ids(&mut proposer, (0..200).chain([5]));
+    let mut outcomes = proposer.outcomes();
+    assert!(matches!(outcomes.pop(), Some(Outcome::Unknown { .. })), "its own batch has evicted the request");
+    assert!(outcomes.len() == 200 && outcomes.iter().all(|it| matches!(it, Outcome::Written { .. })));
+    for number in [200, 6, 201] {
+        proposer.id = Some(RequestId { client: 1, number });
+        proposer.add(number);
+    }
+    for _ in 0..2 {
+        let (op, _) = proposer.proposed();
+        proposer.accept(op);
+    }
+    let outcomes = proposer.outcomes();
+    assert!(
+        matches!(outcomes[..], [_, Outcome::Unknown { .. }, Outcome::Written { result: 202, .. }]),
+        "{outcomes:?}"
+    );
+}
+
+#[test]
+fn a_new_home_refuses_only_the_attempts_that_predate_the_oldest_record() {
+    let state = add_with_ids(&mut Proposer::new(), 0..100);
+    for (number, age, is_refused) in [(5, 2, true), (99, 2, false), (100, 0, false)] {
+        let mut proposer = Proposer::new();
+        proposer.bench.pass(Duration::from_secs(1));
+        (proposer.id, proposer.age) = (Some(RequestId { client: 1, number }), Duration::from_secs(age));
+        proposer.add(1);
+        let (op, _) = proposer.asked();
+        let holds = RegisterAnswer::Holds { state: state.clone(), is_vote: true };
+        (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
+        let is_unknown = matches!(proposer.outcomes()[..], [Outcome::Unknown { .. }]);
+        assert_eq!(is_unknown, is_refused, "request {number}");
+    }
 }
 
 /// Stores a value that expires at once, and starts a read that finds it. Returns the stored state.
@@ -445,7 +499,7 @@ fn a_growing_value_is_rejected_unsent_if_no_majority_has_space() {
         (100, put("new"), false),
         (100, Command::Delete { context: None }, false),
     ] {
-        let Proposer { mut bench, mut registers, key, id } = Proposer::new();
+        let Proposer { mut bench, mut registers, key, id, .. } = Proposer::new();
         let (before, held) = (Previous::of(&Siblings::default()), testing::written("old"));
         bench.replica.store.save(&key, before, &held, &mut bench.disk).expect("the disk has space");
         bench.sync();
@@ -453,8 +507,9 @@ fn a_growing_value_is_rejected_unsent_if_no_majority_has_space() {
         bench.hear(NodeId(2), Standing { load: Load { busy: 0, fill }, ..Standing::default() });
         let request = Request { key, command, options: Options::default(), id };
         let asker = Asker::Client(ClientTag(1));
-        let begun =
-            bench.act(|replica, ctx| registers.begin(asker, request, &Consistency::default(), replica, ctx));
+        let begun = bench.act(|replica, ctx| {
+            registers.begin(asker, request, Duration::ZERO, &Consistency::default(), replica, ctx)
+        });
         assert_eq!(begun.err(), is_rejected.then_some(Rejection::DiskFull));
         assert_eq!(bench.sent().is_empty(), is_rejected);
     }
