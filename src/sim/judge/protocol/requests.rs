@@ -112,7 +112,7 @@ impl Transcripts {
                 Some((self.open.len() - 1, Entry::Request))
             }
             Observation::Received { from, ref message } => {
-                let (at, round) = self.round(message.op()?).filter(|_| !is_ignored(node))?;
+                let (at, round) = self.round(message.op()?).filter(|_| !is_ignored(message, node))?;
                 round.responses.push((from.node, message.clone()));
                 Some((at, Entry::Response(from)))
             }
@@ -206,16 +206,13 @@ impl Transcripts {
 }
 
 /// Returns whether the node has declared the response in this step late or outdated.
-fn is_ignored(node: &Subject) -> bool {
+fn is_ignored(response: &Message, node: &Subject) -> bool {
     use Fact::{FetchLate, OutcomeLate, OutdatedRefused, StaleFrame, StoreLate};
-    node.world.observations().iter().any(|seen| {
-        matches!(
-            seen,
-            Observation::Reached {
-                fact: FetchLate | StoreLate | OutcomeLate | StaleFrame | OutdatedRefused,
-                ..
-            }
-        )
+    node.world.observations().iter().any(|seen| match seen {
+        // A step also delivers the node's messages to itself, so the fact may concern the node's own late vote.
+        Observation::Reached { fact: StoreLate, .. } => !matches!(response, Message::Fetched { .. }),
+        Observation::Reached { fact: FetchLate | OutcomeLate | StaleFrame | OutdatedRefused, .. } => true,
+        _ => false,
     })
 }
 
