@@ -46,6 +46,20 @@ pub fn is_expiry_unconfirmed(state: &Siblings, ctx: &Context) -> bool {
     has_expired(state, ctx.now.wall) && !has_expired(state, ctx.clocks.confirmed(ctx.config, ctx.now))
 }
 
+/// Returns whether `command` sets an expiry time that has already passed according to this node's clock alone.
+pub fn sets_unconfirmed_expiry(command: &Command, ctx: &Context) -> bool {
+    let until = match command {
+        Command::Put { expiry: Expiry::At(until), .. }
+        | Command::Alter(Alteration::Swap { expiry: Expiry::At(until), .. }) => *until,
+        Command::Edit { edits } => match edits[..] {
+            [Edit { update: Update::Expire(Some(until)), .. }] => until,
+            _ => return false,
+        },
+        _ => return false,
+    };
+    until <= ctx.now.wall && until > ctx.clocks.confirmed(ctx.config, ctx.now)
+}
+
 fn change(
     state: &mut Siblings,
     request: &Request,

@@ -129,7 +129,7 @@ impl Registers {
         if let Some(round) = self.rounds.get_mut(key) {
             round.ballot = ballot;
         }
-        if change::is_expiry_unconfirmed(&state, ctx) {
+        if self.is_expiry_in_doubt(key, &state, ctx) {
             return self.ask(key, RoundPhase::Look, ctx);
         }
         match self.apply(key, &state, replica, ctx) {
@@ -326,9 +326,18 @@ impl Registers {
         }
     }
 
-    /// Asks the replicas for the time if the expiry of `state` is in doubt. Returns whether the round has to wait.
+    /// Returns whether a round would end a value by this node's clock alone: either the value in `state`, or one that a
+    /// task writes and the next task finds.
+    fn is_expiry_in_doubt(&self, key: &Bytes, state: &Siblings, ctx: &Context) -> bool {
+        let followed = self.rounds.get(key).into_iter().flat_map(|round| round.tasks.iter().rev().skip(1));
+        let mut tasks = followed.filter_map(|op| self.tasks.get(op));
+        change::is_expiry_unconfirmed(state, ctx)
+            || tasks.any(|task| change::sets_unconfirmed_expiry(&task.request.command, ctx))
+    }
+
+    /// Asks the replicas for the time if an expiry is in doubt. Returns whether the round has to wait.
     fn waits_for_time(&self, key: &Bytes, state: &Siblings, ctx: &mut Context) -> bool {
-        let waits = change::is_expiry_unconfirmed(state, ctx)
+        let waits = self.is_expiry_in_doubt(key, state, ctx)
             && self.rounds.get(key).is_some_and(|round| {
                 !ctx.clocks.has_reply_since(round.asked) && ctx.ask_for_time(&round.poll.heard())
             });
