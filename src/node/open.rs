@@ -129,8 +129,8 @@ fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenE
     Ok((store, recovery))
 }
 
-/// Discards the saved trees after a crash during a transfer. Ingested data bypasses the log, so it can outlast a
-/// damaged log tail that recorded the trees as outdated. Later transfers would then skip that data.
+/// Discards the saved trees after a crash during a transfer. Until an ingestion is pinned, damage to the end of the
+/// manifest can undo it unnoticed, while the log keeps trees that include its keys. Later transfers would skip them.
 fn check_trees(
     store: &mut Store,
     recovery: &Recovery,

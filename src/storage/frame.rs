@@ -9,7 +9,7 @@
 //! 16  file       u64   number of the file
 //! 24  offset     u64   of the frame in its file
 //! 32  length     u32   of the payload, in bytes
-//! 36  count      u32   records in the payload
+//! 36  count      u32   records in the payload; the manifest gives it another meaning
 //! 40  first      u64   sequence number of the first record
 //! 48  synced     u64   all records up to this number were synced when the frame was written
 //! 56  payload          padded with zeros to a multiple of 8 bytes

@@ -17,6 +17,10 @@
 //!
 //! After a clean stop, `current` also [records the end of the log](Manifest::record_log_end). The record cannot go
 //! stale, because every build replaces `current` before it accepts a write.
+//!
+//! A repair or an ingestion changes data without the log, after the caller has logged whatever must accompany the
+//! change. A damaged log tail looks like a torn one, so those writes could vanish while the change stays. The edit
+//! therefore [demands](Manifest::demand_log) the log up to its durable position.
 
 use alloc::vec::Vec;
 
@@ -50,6 +54,15 @@ pub struct Manifest {
     pinned: u64,
     /// The size of the snapshot at the beginning of the file.
     snapshot_bytes: u64,
+    /// The position that every new edit requires the log to reach.
+    log_demand: Position,
+}
+
+/// Returns the header of an edit. Its `count` is one more than the number of unflushed writes that the log must hold.
+/// Earlier builds always write one and ignore the field.
+fn head(number: u64, synced: u64, edit: &ManifestEdit, log_demand: Position) -> Head {
+    let count = u32::try_from(log_demand.0.saturating_sub(edit.flushed) + 1).unwrap_or(u32::MAX);
+    Head { kind: FrameKind::Data, count, first: number, synced }
 }
 
 /// Returns the edits that describe `levels` and the edit `rest`, which must list no tables. Each edit adds at most
@@ -76,22 +89,23 @@ impl Manifest {
         disk: &mut dyn Disk,
     ) -> Result<Manifest, DiskError> {
         let file = FileName::new(FileKind::Manifest, number);
-        let (manifest, bytes) = Manifest::encode(file, snapshot);
+        let (manifest, bytes) = Manifest::encode(file, snapshot, Position(0));
         Appender::new(file).write(&bytes, disk)?;
         disk.sync(SyncTarget::File(file))?;
         Ok(manifest)
     }
 
     /// Returns the contents of a manifest that holds only `snapshot`, and the manifest's state once they are durable.
-    fn encode(file: FileName, snapshot: &[ManifestEdit]) -> (Manifest, Vec<u8>) {
+    fn encode(file: FileName, snapshot: &[ManifestEdit], log_demand: Position) -> (Manifest, Vec<u8>) {
         let mut bytes = Vec::new();
         for (first, edit) in (1..).zip(snapshot) {
-            let head = Head { kind: FrameKind::Data, count: 1, first, synced: 0 };
+            let head = head(first, 0, edit, log_demand);
             bytes.extend(frame::encode(file, bytes.len() as u64, head, edit));
         }
         let (edits, len) = (snapshot.len() as u64, bytes.len() as u64);
         let frames = Appender { file, len };
-        (Manifest { frames, appended: edits, durable: edits, pinned: edits, snapshot_bytes: len }, bytes)
+        let (appended, durable, pinned) = (edits, edits, edits);
+        (Manifest { frames, appended, durable, pinned, snapshot_bytes: len, log_demand }, bytes)
     }
 
     /// Returns whether the edits since the snapshot take up more space than the snapshot plus `slack` bytes.
@@ -109,7 +123,7 @@ impl Manifest {
         disk: &mut dyn Disk,
     ) -> Result<(), DiskError> {
         assert_eq!(self.durable, self.appended, "only a durable manifest can be rewritten");
-        let (next, bytes) = Manifest::encode(self.file(), snapshot);
+        let (next, bytes) = Manifest::encode(self.file(), snapshot, self.log_demand);
         let mut files = alloc::vec![(temps[0], self.file(), bytes)];
         // At no point may `current` demand more edits than the manifest has.
         if renews_current || next.pinned != self.pinned {
@@ -163,11 +177,16 @@ impl Manifest {
         Ok(true)
     }
 
+    /// Makes the next edit and all later ones demand the writes up to `durable`. If recovery finds such an edit but not
+    /// those writes, it reports damage.
+    pub fn demand_log(&mut self, durable: Position) {
+        self.log_demand = durable;
+    }
+
     /// Appends an edit and returns its number. The edit takes effect once [`Manifest::durable`] reaches that number.
     pub fn append(&mut self, edit: &ManifestEdit, disk: &mut dyn Disk) -> Result<u64, DiskError> {
         let number = self.appended + 1;
-        let head = Head { kind: FrameKind::Data, count: 1, first: number, synced: self.durable };
-        self.frames.append(head, edit, disk)?;
+        self.frames.append(head(number, self.durable, edit, self.log_demand), edit, disk)?;
         self.appended = number;
         Ok(number)
     }
@@ -244,6 +263,8 @@ pub struct Contents {
     pub is_torn: bool,
     /// The file numbers of the tables that the edits have removed.
     pub removed: Vec<u64>,
+    /// The position that the last edit requires the log to reach.
+    pub log_demand: Position,
 }
 
 /// Reads the manifest that `current` refers to.
@@ -275,6 +296,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                 fold(&mut live, &edit).map_err(|what| corrupt(offset, what))?;
                 damaged.extend_from_slice(&edit.damaged);
                 contents.removed.extend_from_slice(&edit.removed);
+                contents.log_demand = Position(edit.flushed + u64::from(head.count.saturating_sub(1)));
                 contents.rest = ManifestEdit { added: Vec::new(), removed: Vec::new(), ..edit };
                 offset = end;
             }

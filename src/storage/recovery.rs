@@ -2,7 +2,8 @@
 //!
 //! 1. `current` identifies the manifest, and the manifest lists the live tables and the first live log.
 //! 2. Recovery replays the live logs into a memtable, frame by frame, up to the first torn frame. After a clean stop,
-//!    the logs must reach the position that `current` records.
+//!    the logs must reach the position that `current` records. After a repair or an ingestion, they must reach the
+//!    position that the manifest demands.
 //! 3. Recovery writes the memtable to level 0 as a table and syncs it. It then creates a new log and a new manifest,
 //!    and points `current` at that manifest. The store is now open, and recovery removes unreferenced files.
 //!
@@ -198,6 +199,11 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     if replay.position < log_end {
         let (file, offset) = replay.reached;
         let what = "writes from before the last clean stop are missing: this log has lost its end, or the next is gone";
+        return Err(OpenError::Corrupt { file, offset, what });
+    }
+    if replay.position < contents.log_demand {
+        let (file, offset) = replay.reached;
+        let what = "writes from before a repair or a transfer are missing: a log has lost its end or is gone";
         return Err(OpenError::Corrupt { file, offset, what });
     }
     replay.found.is_manifest_torn = contents.is_torn;

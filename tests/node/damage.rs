@@ -113,6 +113,37 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
     assert_eq!(unknown(&mut table, 1), BTreeSet::new());
 }
 
+/// A repair relies on three records in the log: that the saved trees are outdated, the fence, and the index entries of
+/// the refetched keys. If the log loses them, the node must not start as if they had never been written.
+#[test]
+fn a_repaired_table_does_not_outlast_the_log_records_that_prepared_it() {
+    let mut table = table(8 << 20);
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(3));
+    let disk = table.disks.get_mut(&1).expect("a disk");
+    let files = disk.list().expect("the disk works");
+    let log = files.into_iter().find(|file| file.kind == FileKind::Wal).expect("a log");
+    let before = disk.len(log).expect("the file exists");
+    table.partition(&[1]);
+    (0..KEYS).for_each(|number| drop(table.put(2, &key(number), "newer")));
+    assert!(rot(&mut table, 1, 1000) > 0 && !unknown(&mut table, 1).is_empty());
+    table.heal();
+    table.advance(Duration::from_secs(20));
+    assert!(table.count(Fact::DamageRepaired) > 0);
+
+    let config = table.crash(1);
+    table.disks.get_mut(&1).expect("a disk").truncate(log, before).expect("the disk works");
+    match table.boot(config) {
+        Err(error) => assert!(error.to_string().contains("lost its end"), "{error}"),
+        Ok(()) => {
+            table.advance(Duration::from_secs(20));
+            table.facts.clear();
+            table.advance(Duration::from_secs(20));
+            assert_eq!(table.count(Fact::ExchangeDiffered), 0, "the trees do not match the data");
+        }
+    }
+}
+
 /// Matching Merkle roots do not prove that a remaining replica can still read its copy.
 #[test]
 fn undetected_damage_is_repaired_before_the_number_of_replicas_falls() {

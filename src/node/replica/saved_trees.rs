@@ -17,7 +17,8 @@
 //!
 //! Table repair and [ingestion](crate::node::replica::ingest) change data without using the log. The node therefore
 //! abandons the journal beforehand and starts a new one once its trees are exact again. If the node restarts in the
-//! meantime, it has to [recompute](crate::node::repair::recount) the trees.
+//! meantime, it has to [recompute](crate::node::repair::recount) the trees. Damage to the log cannot revive the
+//! abandoned journal, because the engine does not open a store whose log ends before such a change.
 
 use alloc::vec::Vec;
 

@@ -376,6 +376,10 @@ impl Engine {
             }
             Ok(output) => {
                 compaction.work = Work::Written;
+                if compaction.purpose != Purpose::Compaction {
+                    // The new data bypasses the log, and must not outlast the writes that have prepared for it.
+                    self.manifest.demand_log(self.wal.durable());
+                }
                 // A table that was only moved is still needed.
                 let kept = |number: &&u64| output.added.iter().any(|table| table.number == **number);
                 let obsolete = inputs.iter().filter(|number| !kept(number));
