@@ -142,7 +142,7 @@ impl Sweep {
 
     /// Returns the series that this node should start now, if any. `newest` is the newest series that any node has
     /// started. A node that is already on that series starts the next one only if the last sweep has completed and
-    /// another one has work to do.
+    /// another one has work to do, or if the sweep cannot give this node a floor for all its slots.
     pub fn next_series(
         &self,
         newest: u32,
@@ -166,8 +166,8 @@ impl Sweep {
             return Some(newest);
         }
         let has_ended = self.removes >= series && self.next.is_none();
-        if has_ended && (is_repair_stalled || replica.completeness.is_in_doubt(replica.store.floor.series()))
-        {
+        let is_in_doubt = self.progress.compared >= series && replica.completeness.is_in_doubt(series);
+        if is_in_doubt || has_ended && is_repair_stalled {
             // Only a sweep compares the busiest slots, and only a sweep extends the floor to the slots in doubt.
             return Some(series + 1);
         }
@@ -313,6 +313,11 @@ impl Sweep {
     /// Records that every replica has every write in all series below `series`. The new floor takes effect once the
     /// record is durable.
     fn raise_floor(&mut self, series: u32, replica: &mut Replica, ctx: &mut Context) {
+        if replica.completeness.is_in_doubt(series) {
+            // This floor would leave out some slots, and nothing here could take the place of their tombstones. The
+            // node therefore holds up the removal, and starts the next series instead.
+            return;
+        }
         match self.recorded.take() {
             Some((floor, position)) if floor.series() == series => {
                 if position > replica.store.engine.durable() {
