@@ -6,8 +6,9 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
+use kvsim::node::request::{Command, Request};
 
-use crate::table::Table;
+use crate::table::{Table, get};
 
 /// Restores node 1 from a copy that lacks the latest writes. Returns the configuration with which to start the node.
 fn restore(table: &mut Table) -> Config {
@@ -46,6 +47,23 @@ fn a_snapshot_is_noticed_in_a_cluster_in_which_only_neighbours_keep_marks() {
     table.boot(config).expect("the node starts");
     table.advance(Duration::from_secs(3));
     assert_eq!(table.count(Fact::OldCopyNoticed), 1);
+}
+
+/// The copy has every write of a key, but it could not tell that the key is deleted once its tombstone is gone.
+#[test]
+fn a_snapshot_that_lacks_only_a_sweep_is_noticed() {
+    let mut table = Table::with(3, |config| config.sweep_every = Duration::from_secs(5));
+    table.put(2, "key", "value");
+    table.request(2, Request { command: Command::Delete { context: None }, ..get("key") });
+    let copy = table.disks[&1].clone();
+    table.advance(Duration::from_secs(30));
+    let swept = table.peek(1, "key");
+    assert!(swept.is_empty());
+    let config = table.crash(1);
+    table.disks.insert(1, copy);
+    table.boot(config).expect("the node starts");
+    table.advance(Duration::from_secs(3));
+    assert_eq!((table.count(Fact::OldCopyNoticed), table.peek(1, "key")), (1, swept));
 }
 
 #[test]

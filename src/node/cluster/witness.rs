@@ -9,7 +9,8 @@
 //! 4. If the mark lies beyond the recovered position, the disk lacks durable writes, and the node
 //!    [rebuilds](crate::node::repair::rebuild) its data.
 //!
-//! A mark counts only writes of keys. If it counted the stored marks too, idle members would keep each other writing.
+//! A mark counts only writes of keys and the floor of each sweep. If it counted the stored marks too, idle members
+//! would keep each other writing.
 //!
 //! Limitation: a copy goes undetected if the node reported none of the missing writes, or if every member that received
 //! such a report crashed before storing it.

@@ -324,7 +324,7 @@ impl Sweep {
                     self.recorded = Some((floor, position));
                     return;
                 }
-                replica.store.floor = floor;
+                replica.store.adopt_floor(floor, position);
                 self.progress.known = series;
                 ctx.fact(Fact::SweepEnded);
             }

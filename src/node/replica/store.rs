@@ -60,7 +60,7 @@ pub struct Store {
     unsynced: Map<Bytes, Position>,
     /// The keys of `unsynced` in log order, each with its position. A key written more than once has multiple entries.
     syncing: VecDeque<(Position, Bytes)>,
-    /// The position of the latest durable write of a key since startup.
+    /// The position of the latest durable write of a key or of a sweep's floor since startup.
     last_durable: Option<Position>,
     scratch: Scratch,
 }
@@ -280,6 +280,12 @@ impl Store {
         }
     }
 
+    /// Adopts the floor of a sweep, whose record at `position` must be durable. The record counts as a write of keys,
+    /// because the other replicas rely on it when they remove their tombstones.
+    pub fn adopt_floor(&mut self, floor: Floor, position: Position) {
+        (self.floor, self.last_durable) = (floor, self.last_durable.max(Some(position)));
+    }
+
     /// Discards the floor and syncs the log.
     pub fn discard_floor(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         Floor::default().record(&mut self.engine, disk)?;
@@ -357,7 +363,7 @@ impl Store {
         !self.unsynced.contains(key)
     }
 
-    /// Returns the position of the latest durable write of a key since startup.
+    /// Returns the position of the latest durable write of a key or of a sweep's floor since startup.
     pub fn last_durable(&self) -> Option<Position> {
         self.last_durable
     }
