@@ -38,6 +38,11 @@ impl<K: Eq + Hash, V> Recent<K, V> {
         self.young.remove(key).or(old)
     }
 
+    /// Returns the number of entries in the young generation.
+    pub fn young_len(&self) -> usize {
+        self.young.len()
+    }
+
     /// Evicts the old generation and starts a new one.
     pub fn age(&mut self) {
         self.old = core::mem::take(&mut self.young);

@@ -26,7 +26,6 @@ const GENERATION: usize = 1 << 15;
 pub struct Evictions {
     /// Indexed by the hash of the register's key and by the request.
     records: Recent<(u64, RequestId), EvictedRecord>,
-    young: usize,
     /// When the young generation began.
     aged: WallTime,
     /// When the old generation began. Earlier records are gone.
@@ -94,11 +93,10 @@ impl Evictions {
     /// Remembers the records of a batch whose proposal has been chosen.
     pub fn keep(&mut self, key: &[u8], batch: &EvictionBatch, now: WallTime) {
         for (&id, &stamp) in batch.stamps.iter() {
-            if self.young == GENERATION {
+            if self.records.young_len() >= GENERATION {
                 self.records.age();
-                (self.young, self.forgotten, self.aged) = (0, self.aged, now);
+                (self.forgotten, self.aged) = (self.aged, now);
             }
-            self.young += 1;
             self.records.insert(
                 (state_hash(&key), id),
                 EvictedRecord { stamp, horizon: batch.horizon },
