@@ -21,7 +21,7 @@ use crate::storage::inspect::{self, Finding, Inspection};
 
 const ANOTHER_BACKUP: &str = "This backup is damaged: use another copy of it, or take a new backup.";
 
-/// Only a clean stop records where the log ends, so a truncation after a crash leaves no trace.
+/// Only a clean stop records where the log ends, so a truncation after a crash usually leaves no trace.
 const OPEN_END: &str = "The newest log does not end with a clean stop, so the files cannot show whether writes are \
     missing from its end. This is normal after a crash, a kill or a restore. If the node did stop cleanly, the log has \
     lost its end: use a complete copy of the directory if there is one. Otherwise, start the node: it fetches the \

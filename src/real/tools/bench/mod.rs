@@ -64,9 +64,17 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
         // This request catches a wrong address or a missing password early.
         runtime.block_on(ask(node, "ECHO ready"))?;
     }
+    let (mut stop, mut is_stopped) = (pin!(signal::stop(false)), false);
+    let mut is_interrupted = |wait| {
+        is_stopped = is_stopped || runtime.block_on(async { timeout(wait, &mut stop).await }).is_ok();
+        is_stopped
+    };
+    // The first call installs the signal handlers.
+    is_interrupted(Duration::ZERO);
     if plan.mix.reads() && !plan.is_loaded {
         let loading = Plan { rate: None, duration: LOADING, ..plan.clone() };
-        let (tally, run) = measure(&loading, Requests::load(plan.keys), "writing the keys")?;
+        let (tally, run) =
+            measure(&loading, Requests::load(plan.keys), "writing the keys", &mut is_interrupted)?;
         if run.interrupted.get().is_some() {
             return Err(io::Error::other("interrupted while writing the keys; try again with fewer --keys"));
         }
@@ -77,7 +85,8 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
             )));
         }
     }
-    let (tally, run) = measure(plan, Requests::endless(plan.mix, plan.keys), "measuring")?;
+    let (tally, run) =
+        measure(plan, Requests::endless(plan.mix, plan.keys), "measuring", &mut is_interrupted)?;
     let seconds = (run.end() - run.begin).as_secs_f64();
     if !as_json {
         return Ok(tally.text(seconds));
@@ -102,8 +111,13 @@ fn settings(plan: &Plan) -> Map<String, Value> {
     fields
 }
 
-/// Sends `requests` according to `plan`. Ctrl-C ends the run early.
-fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally, Arc<Run>)> {
+/// Sends `requests` according to `plan`, or until Ctrl-C. `is_interrupted` waits for that signal for the given time.
+fn measure(
+    plan: &Plan,
+    mut requests: Requests,
+    what: &str,
+    is_interrupted: &mut dyn FnMut(Duration) -> bool,
+) -> io::Result<(Tally, Arc<Run>)> {
     let shape = (plan.connections, plan.pipeline);
     let run = Run::new(&plan.nodes, shape, plan.rate, plan.duration, (plan.value_bytes, &mut requests));
     let run = Arc::new(run);
@@ -118,11 +132,10 @@ fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally
     let clock = run.clone();
     thread::spawn(move || clock.keep_time());
     let (mut shown, mut done) = (Instant::now(), 0);
-    let (runtime, mut stop) = (runtime()?, pin!(signal::stop(false)));
     while !threads.iter().all(thread::JoinHandle::is_finished) {
         if run.interrupted.get().is_some() {
             thread::sleep(GLANCE);
-        } else if runtime.block_on(async { timeout(GLANCE, &mut stop).await }).is_ok() {
+        } else if is_interrupted(GLANCE) {
             run.interrupted.get_or_init(Instant::now);
         }
         if shown.elapsed() >= Duration::from_secs(1) && io::stderr().is_terminal() {
