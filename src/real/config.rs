@@ -151,6 +151,7 @@ struct Limits {
     backlog_max: Option<Field>,
     hints_bytes_max: Option<Field>,
     hints_max: Option<Field>,
+    tolerated_micros: Option<Field>,
     hint_age_max: Option<Field>,
     clients_max: Option<Field>,
     clients_bytes_max: Option<Field>,
@@ -373,6 +374,7 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
     set(&mut node.limits.backlog_max, &file.backlog_max, |field| whole(field, 1..=1 << 20))?;
     set(&mut node.limits.hints_bytes_max, &file.hints_bytes_max, |field| whole(field, 0..=u32::MAX.into()))?;
     set(&mut node.limits.hints_max, &file.hints_max, |field| whole(field, 0..=u32::MAX.into()))?;
+    set(&mut node.limits.tolerated_micros, &file.tolerated_micros, |field| whole(field, 0..=60_000_000))?;
     set(&mut node.hint_age_max, &file.hint_age_max, span)
 }
 
@@ -490,6 +492,13 @@ mod tests {
         assert_eq!(config.redis, Settings::default());
         let defaults = Config::new(config.node.cluster, config.node.address.clone());
         assert_eq!(config.node.consistency, defaults.consistency, "the example should show the defaults");
+    }
+
+    #[test]
+    fn an_operator_can_trade_latency_for_faster_transfers() {
+        let config =
+            read("limits.tolerated_micros = 2000", &Overrides::default()).expect("the file is valid");
+        assert_eq!(config.node.limits.tolerated_micros, 2000);
     }
 
     #[test]

@@ -46,7 +46,7 @@ const TEXTS: [&str; 11] = [
 ];
 /// Settings whose values must not appear in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 43] = [
+const OTHER_SETTINGS: [&str; 44] = [
     "sync",
     "client",
     "peer",
@@ -76,6 +76,7 @@ const OTHER_SETTINGS: [&str; 43] = [
     "limits.backlog_max",
     "limits.hints_bytes_max",
     "limits.hints_max",
+    "limits.tolerated_micros",
     "limits.hint_age_max",
     "limits.clients_max",
     "limits.clients_bytes_max",

@@ -130,6 +130,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("limits.backlog_max", node.limits.backlog_max.to_string()),
         ("limits.hints_bytes_max", node.limits.hints_bytes_max.to_string()),
         ("limits.hints_max", node.limits.hints_max.to_string()),
+        ("limits.tolerated_micros", node.limits.tolerated_micros.to_string()),
         ("limits.hint_age_max", node.hint_age_max.to_string()),
         ("limits.clients_max", redis.clients_max.to_string()),
         ("limits.clients_bytes_max", redis.clients_bytes_max.to_string()),
