@@ -118,6 +118,8 @@ impl Losses {
         if self.checked.get(&asker.node).is_some_and(is_namesake) {
             return None;
         }
+        // If the asker has restarted again, its successor may have replaced its entry in `checked`.
+        node.world.hosts()[to].node.as_ref().filter(|it| it.sender().generation == asker.generation)?;
         let deed = || format!("did not tell the restarted {} how far its log had been durable", asker.node);
         (mark.generation.count.checked_add(1) == Some(asker.generation.count))
             .then(|| node.finding("mark-withheld", None, &deed()).on([asker.node]))
