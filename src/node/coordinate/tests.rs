@@ -1,6 +1,7 @@
 use super::*;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, Generation};
+use crate::base::time::Duration;
 use crate::causal::types::edit::Update;
 use crate::node::identity::Memory;
 use crate::node::message::{Held, Message};
@@ -157,6 +158,9 @@ fn a_read_repairs_a_new_replica_only_if_the_quorum_depends_on_it() {
         }
         assert!(bench.sent().is_empty() && outcomes(&mut bench).is_empty(), "node 2 is about to respond");
 
+        // Node 2 answers other requests, so it can be late without being silent.
+        bench.pass(Duration::from_millis(1));
+        bench.shared.responses.heard(kept, Generation::nth(1), bench.now.mono);
         bench.act(|replica, ctx| match last {
             Some(held) => coordinator.reads.on_fetched(op, kept, held, replica, ctx),
             None => coordinator.reads.hurry(op, replica, ctx),
