@@ -114,6 +114,11 @@ bench-memory limit="256" *loads:
     cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/memory.py {{limit}} {{loads}}
 
+# Measure real nodes whose data does not fit in memory, on a device that delays each read (needs root and `nbdkit`).
+bench-cold delay="1ms" *numbers:
+    cargo build --profile dist --no-default-features --features real --bin kvnode
+    benches/slow-disk {{delay}} benches/cold.py {{numbers}}
+
 # Compare the slots that random layout changes move with the fewest possible.
 bench-placement:
     cargo test --release --test node pins::survey -- --ignored --nocapture

@@ -109,6 +109,14 @@ impl fmt::Display for FileName {
     }
 }
 
+/// A range of bytes in a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FileRange {
+    pub file: FileName,
+    pub offset: u64,
+    pub len: u64,
+}
+
 /// The target of a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SyncTarget {
@@ -181,6 +189,17 @@ pub trait Disk {
 
     /// Discards any cached contents of a synced file, so that the next reads come from the device.
     fn evict(&mut self, _file: FileName) {}
+
+    /// Returns whether reads have recently had to wait for the device. If not, prefetching would be wasted work.
+    fn is_cold(&mut self) -> bool {
+        false
+    }
+
+    /// Returns true if reading `range` would not wait for the device. Otherwise, starts to load the range in the
+    /// background. A caller that keeps asking gets true eventually, even if every load fails.
+    fn prefetch(&mut self, _range: FileRange) -> bool {
+        true
+    }
 
     /// Returns whether a sync is likely to complete. While the disk hangs, the node postpones blocking syncs that can
     /// wait.

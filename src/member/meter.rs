@@ -3,6 +3,7 @@
 //! The disk counts as busy while a flush or a compaction is in progress. Log syncs do not count. One sequential writer
 //! is enough to keep the log syncing all the time, yet a thousand writers would share the same syncs (group commit). A
 //! disk that runs out of bandwidth falls behind on tables first, because they take several times as many bytes.
+//! Prefetches count instead if they keep the disk busier than that.
 
 use crate::base::checksum::mix;
 use crate::base::id::Slot;
@@ -20,6 +21,8 @@ const SAMPLES_MIN: u64 = 32;
 pub struct Usage {
     /// The cumulative busy time of the node's thread since an arbitrary fixed point, excluding waits for log syncs.
     pub worked: Duration,
+    /// The cumulative duration of the driver's prefetches, divided by the number that it can run at once.
+    pub prefetched: Duration,
     /// The cumulative number of inputs that the driver has refused because too many were waiting.
     pub refused: u64,
     /// File system usage, in percent.
@@ -73,6 +76,7 @@ impl LoadMeter {
         if let Some((then, before)) = self.last.replace((now, usage)) {
             let share = |nanos: u64| (nanos.saturating_mul(1000) / now.since(then).0.max(1)).min(1000);
             let thread = share(usage.worked.0.saturating_sub(before.worked.0));
+            let disk = disk.max(Duration(usage.prefetched.0.saturating_sub(before.prefetched.0)));
             let refusing = 1000 * u64::from(has_refused || usage.refused > before.refused);
             for (average, share) in self.averages.iter_mut().zip([thread, share(disk.0), refusing]) {
                 *average = (3 * *average + share) / 4;
@@ -132,6 +136,16 @@ impl SlotVote {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn prefetches_count_as_load_on_the_disk() {
+        let mut meter = LoadMeter::default();
+        for second in 0..40 {
+            let usage = Usage { prefetched: Duration::from_millis(800 * second), ..Usage::default() };
+            meter.measure(usage, Instant::ZERO + Duration::from_secs(second));
+        }
+        assert_eq!(meter.signals(), Signals { thread: 0, disk: 80, refusing: 0 });
+    }
 
     #[test]
     fn the_highest_signal_determines_the_load() {

@@ -3,6 +3,7 @@
 
 use crate::base::time::Duration;
 use crate::node::context::Context;
+use crate::node::fact::Fact;
 use crate::node::replica::Replica;
 use crate::node::timer::Timer;
 
@@ -11,6 +12,8 @@ const YIELD: u64 = 16;
 /// Once a cleanup has lasted this long, its pause is half as long, and it keeps shrinking until it reaches the minimum.
 /// Otherwise, clients could create garbage faster than the node removes it.
 const HURRIES_AFTER: Duration = Duration::from_secs(4);
+/// How often a cleanup checks whether the disk has loaded its next batch.
+const POLL: Duration = Duration::from_millis(1);
 
 /// Sets `timer` for the next step of a cleanup that has been running for `age`, and whose latest step wrote about
 /// `writes` entries.
@@ -25,6 +28,12 @@ pub fn resume_later(timer: Timer, age: Duration, writes: usize, replica: &Replic
 pub fn resume_slowly(timer: Timer, ctx: &mut Context) {
     let pause = Duration::from_micros(ctx.config.limits.cleanup_pause_micros).saturating_mul(YIELD);
     ctx.timers.replace(ctx.now.mono + pause.min(ctx.config.gossip_every), timer);
+}
+
+/// Sets `timer` for another attempt at a step whose [prefetch](crate::node::replica::prefetch) has not finished.
+pub fn wait_for_disk(timer: Timer, ctx: &mut Context) {
+    ctx.fact(Fact::DiskAwaited);
+    ctx.timers.replace(ctx.now.mono + POLL, timer);
 }
 
 fn pause(least: Duration, factor: u64, age: Duration) -> Duration {

@@ -28,7 +28,7 @@ use crate::node::expiry::backlog::ExpiryBacklog;
 use crate::node::expiry::steady_clock::SteadyClock;
 use crate::node::fact::Fact;
 use crate::node::replica::store::weight;
-use crate::node::replica::{Replica, keyspace};
+use crate::node::replica::{Replica, keyspace, prefetch};
 use crate::node::request::{Command, Options, Outcome, Request};
 use crate::node::timer::Timer;
 use crate::quorum::tally::Level;
@@ -99,7 +99,11 @@ impl ExpiredKeys {
         }
         let mut pass = self.pass.take().unwrap_or_else(|| self.next_pass(replica, ctx));
         let max = room.min(ctx.config.limits.expiries_examined);
-        let (entries, mut rest) = pass.entries(max, replica, ctx);
+        let Some((entries, mut rest)) = pass.entries(max, replica, ctx) else {
+            self.pass = Some(pass);
+            cleanup::wait_for_disk(Timer::Expiry, ctx);
+            return Vec::new();
+        };
         let (mut reads, mut done) = (Vec::new(), 0);
         for (until, key) in entries {
             let DueKey { ended, bytes, is_kept } = examine(&key, until, pass.due, replica, ctx);
@@ -247,16 +251,25 @@ impl ExpiredKeys {
 
 impl ExpiryPass {
     /// Returns up to `max` of the remaining index entries, earliest first. Stops early at a damaged block.
-    /// If removed entries cut the scan short, also returns where to resume.
+    /// If removed entries cut the scan short, also returns where to resume. Returns `None` while the disk is loading
+    /// the entries or their keys.
     fn entries(
         &self,
         max: usize,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) -> (Vec<IndexEntry>, Option<IndexEntry>) {
+    ) -> Option<(Vec<IndexEntry>, Option<IndexEntry>)> {
         let parse = |key: &[u8]| keyspace::parse_expiry_key(key).map(|(until, key)| (until, Bytes::new(key)));
         let (from, to) =
             (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.end, b""));
+        if !prefetch::range(
+            (from.clone(), to.clone()),
+            prefetch::index_size(max),
+            &mut replica.store,
+            ctx.disk,
+        ) {
+            return None;
+        }
         let mut keys = Vec::new();
         let skipped_max = ctx.config.limits.removed_skipped;
         let scanned = replica.store.scan_index(&from, &to, skipped_max, ctx.disk, |engine_key| {
@@ -267,7 +280,8 @@ impl ExpiryPass {
             replica.store.expires_from = replica.store.expires_from.min(self.next.0);
             ctx.fact(Fact::DamageRefused);
         }
-        (keys, scanned.ok().flatten().and_then(|rest| parse(&rest)))
+        let is_ready = prefetch::keys(keys.iter().map(|(_, key)| key), max, &mut replica.store, ctx);
+        is_ready.then(|| (keys, scanned.ok().flatten().and_then(|rest| parse(&rest))))
     }
 }
 

@@ -427,4 +427,6 @@ facts! {
     LeaverInherited = "leaver_inherited",
     /// A node that had lost its layouts began to ignore a second cluster and to wait for its own.
     OriginAwaited = "origin_awaited",
+    /// A batch of background work was postponed until the disk had loaded its data.
+    DiskAwaited = "disk_awaited",
 }

@@ -1,5 +1,6 @@
 //! Inputs: the events that a driver passes to a node.
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId};
 use crate::base::time::{Duration, Now};
 use crate::disk::{Disk, DiskError};
@@ -38,6 +39,23 @@ pub enum Input {
     Synced { ticket: SyncTicket, result: Result<(), DiskError> },
     /// A job requested through the outbox has completed.
     JobDone { id: JobId, result: JobResult },
+}
+
+impl Input {
+    /// Returns the key if the input is a request to read or write a single key.
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Input::Client { request, .. } => Some(&request.key),
+            Input::Peer { message, .. } => match message {
+                Message::Store { key, .. }
+                | Message::Hint { key, .. }
+                | Message::Fetch { key, .. }
+                | Message::Register { key, .. } => Some(key),
+                _ => message.forwarding().map(|forwarding| &forwarding.request.key),
+            },
+            _ => None,
+        }
+    }
 }
 
 /// The environment for a step: everything that the step may use apart from the node itself.

@@ -60,6 +60,7 @@ pub mod timer;
 pub mod whole_file;
 pub mod wire;
 
+mod prefetch;
 mod router;
 
 pub use router::Node;

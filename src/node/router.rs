@@ -26,11 +26,11 @@ use crate::node::{layouts, life};
 /// A node's entire state, as a plain value.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
-    shared: Shared,
-    cluster: Cluster,
-    at: Mechanisms,
+    pub(super) shared: Shared,
+    pub(super) cluster: Cluster,
+    pub(super) at: Mechanisms,
     /// Whether the node has halted permanently. A halted node ignores all input.
-    halted: bool,
+    pub(super) halted: bool,
 }
 
 impl Node {

@@ -231,12 +231,13 @@ impl Timers {
         holds(self.burst != Burst::CutShort, "timers do not keep setting each other within one step")
     }
 
-    /// If the process has just resumed, returns for at least how long it was suspended.
-    pub fn suspension(&self, now: Instant) -> Option<Duration> {
+    /// If an input that has `waited` this long arrived before the process had caught up with a suspension, returns for
+    /// at least how long the process was suspended.
+    pub fn suspension(&self, now: Instant, waited: Duration) -> Option<Duration> {
         let [.., others] = &self.queues;
         let beat = others.keys().find(|entry| entry.1 == Timer::Heartbeat).filter(|_| self.is_beating);
         let ongoing = beat.map(|entry| now.since(entry.0)).filter(|&late| late > SUSPENDED);
-        ongoing.or(self.resumed.filter(|&(at, _)| now.since(at) < CATCH_UP).map(|(_, span)| span))
+        ongoing.or(self.resumed.filter(|&(at, _)| now.since(at + waited) < CATCH_UP).map(|(_, span)| span))
     }
 }
 
@@ -264,14 +265,20 @@ mod tests {
         let (mut timers, at) = (Timers::default(), |millis| Instant::ZERO + Duration::from_millis(millis));
         let mut beat = |due, fired| {
             timers.set(at(due), Timer::Heartbeat);
-            let before = timers.suspension(at(fired));
+            let before = timers.suspension(at(fired), Duration::ZERO);
             timers.pop_due(at(fired), false);
-            [before, timers.suspension(at(fired + 100)), timers.suspension(at(fired + 300))]
+            [
+                before,
+                timers.suspension(at(fired + 100), Duration::ZERO),
+                timers.suspension(at(fired + 300), Duration::ZERO),
+            ]
         };
         assert_eq!(beat(0, 5_000), [None; 3], "a slow start");
         assert_eq!(beat(6_000, 6_500), [None; 3], "a busy node");
         let span = Some(Duration::from_secs(3));
         assert_eq!(beat(7_000, 10_000), [span, span, None]);
+        let held_back = [700, 900].map(|waited| timers.suspension(at(11_000), Duration::from_millis(waited)));
+        assert_eq!(held_back, [None, span], "the time of an input's arrival decides");
     }
 
     /// Fires timers as a step does. The first `chain` of them each set another for the same instant.

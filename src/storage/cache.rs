@@ -46,15 +46,17 @@ pub type BlockId = (u64, u64);
 const NEW_SHARE: u64 = 10;
 /// The number of hits a block needs to be promoted from the short queue to the main queue. A block with fewer hits is
 /// evicted when it reaches the front of the short queue.
-const HITS_TO_STAY: u8 = 2;
+const HITS_TO_STAY: i8 = 2;
 /// The cap on a block's hit count.
-const HITS_MAX: u8 = 3;
+const HITS_MAX: i8 = 3;
+/// The hit count of a prefetched block. Its first lookup counts as the miss that it would otherwise have been.
+const UNUSED: i8 = -1;
 
 /// What the cache knows about a block.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Spot {
     /// The block is cached, and its ID is in the short queue or the main queue.
-    Held { block: Bytes, hits: u8 },
+    Held { block: Bytes, hits: i8 },
     /// The block was evicted, and only its ID is remembered. The number is the ID's sequence number in `gone`.
     Gone(u64),
 }
@@ -135,9 +137,26 @@ impl Cache {
             self.lookups.misses += 1;
             return None;
         };
-        self.lookups.hits += 1;
+        self.lookups.misses += u64::from(*hits == UNUSED);
+        self.lookups.hits += u64::from(*hits != UNUSED);
         *hits = HITS_MAX.min(*hits + 1);
         Some(block)
+    }
+
+    /// Returns a block without counting the lookup.
+    pub fn peek(&self, id: BlockId) -> Option<&Bytes> {
+        match self.spots.get(&id)? {
+            Spot::Held { block, .. } => Some(block),
+            Spot::Gone(_) => None,
+        }
+    }
+
+    /// Like [`Cache::insert`], but for a block whose lookup is still to come.
+    pub fn insert_unused(&mut self, id: BlockId, block: Bytes) {
+        self.insert(id, block);
+        if let Some(Spot::Held { hits, .. }) = self.spots.get_mut(&id) {
+            *hits = UNUSED;
+        }
     }
 
     /// Adds a block that [`Cache::get`] did not find, unless the block is too large for the space left by the filters.
@@ -266,7 +285,7 @@ impl Cache {
     }
 
     /// Returns the size and the hit count of a block whose ID was in the short queue or the main queue.
-    fn queued(&mut self, id: BlockId) -> (u64, &mut u8) {
+    fn queued(&mut self, id: BlockId) -> (u64, &mut i8) {
         match self.spots.get_mut(&id) {
             Some(Spot::Held { block, hits }) => (block.len() as u64, hits),
             _ => unreachable!("every queued block is cached"),
@@ -290,6 +309,17 @@ mod tests {
             cache.insert((n, 0), block(100));
         }
         hit
+    }
+
+    #[test]
+    fn a_prefetch_does_not_make_a_block_look_popular() {
+        let (mut plain, mut prefetched) = (Cache::new(100), Cache::new(100));
+        assert!(plain.get((1, 0)).is_none());
+        plain.insert((1, 0), Bytes::from("block"));
+        prefetched.insert_unused((1, 0), Bytes::from("block"));
+        assert!(prefetched.peek((1, 0)).is_some() && prefetched.get((1, 0)).is_some());
+        assert_eq!(prefetched.spots.get(&(1, 0)), plain.spots.get(&(1, 0)));
+        assert_eq!((prefetched.lookups.hits, prefetched.lookups.misses), (0, 1));
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod background;
 mod damage;
 pub(super) mod ingest;
 mod journal;
+mod prefetch;
 mod reclaim;
 pub(super) mod scan;
 
@@ -361,6 +362,11 @@ impl Engine {
         found.map(Option::flatten).inspect_err(|error| self.note_damage([*error], disk))
     }
 
+    /// Returns the memtables, newest first.
+    fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+        core::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.memtable))
+    }
+
     /// Returns the newest entry for `key`, if any. The entry is `None` if it is a delete.
     fn lookup<T>(
         &mut self,
@@ -368,10 +374,8 @@ impl Engine {
         disk: &mut dyn Disk,
         mut take: impl FnMut(&[u8]) -> T,
     ) -> Result<Option<Option<T>>, ReadError> {
-        let frozen = self.frozen.as_ref().map(|frozen| &frozen.memtable);
         let hash = filter::hash(key);
-        let mut memtables = core::iter::once(&self.active).chain(frozen);
-        if let Some(found) = memtables.find_map(|table| table.get(key, hash)) {
+        if let Some(found) = self.memtables().find_map(|table| table.get(key, hash)) {
             return Ok(Some(found.map(take)));
         }
         let mut pages = Pages::new(disk, Some(&mut self.cache));

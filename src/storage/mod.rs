@@ -63,6 +63,7 @@ pub use recovery::Recovery;
 pub use reserve::{FILE as RESERVE, release as release_reserve};
 pub use statistics::Statistics;
 pub use table::KeyRange;
+pub use table::prefetch::ScanSize;
 pub use table::suspect::Suspect;
 pub use tail::LogTail;
 pub use wal::Position;

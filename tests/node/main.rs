@@ -4,6 +4,7 @@ mod addresses;
 mod boot;
 mod bounds;
 mod changes;
+mod cold;
 mod contexts;
 mod copies;
 mod costs;

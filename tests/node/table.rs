@@ -8,7 +8,7 @@ use kvsim::base::rng::Stream;
 use kvsim::base::time::{Duration, Instant, Now, WallTime};
 use kvsim::causal::siblings::Siblings;
 use kvsim::causal::types::edit::{Edit, Update};
-use kvsim::disk::DiskError;
+use kvsim::disk::{Disk, DiskError, FileRange};
 use kvsim::member::meter::Usage;
 use kvsim::node::Node;
 use kvsim::node::config::Config;
@@ -315,7 +315,9 @@ impl Table {
         let now = Now { mono: self.now, wall: WallTime((self.now + ahead).0) };
         let (Some(node), Some(disk)) = (self.nodes.get_mut(&id), self.disks.get_mut(&id)) else { return };
         let usage = Usage { free: disk.free().filter(|_| self.measures_space), ..Usage::default() };
-        node.step(input, &mut Env { usage, ..Env::new(now, disk, &mut out) });
+        let mut env = Env { usage, ..Env::new(now, disk, &mut out) };
+        while !node.prefetch(&input, &mut env) {}
+        node.step(input, &mut env);
         self.drain(id, out);
     }
 
@@ -351,7 +353,14 @@ impl Table {
         }
         for (job, work) in out.jobs {
             let disk = self.disks.get_mut(&id).expect("a disk");
+            // A job has its own thread, so its reads do not block the node. Its new tables stay in memory.
+            let (cache, old) = (disk.cache.take(), disk.list().unwrap_or_default());
             let result = work.run(disk, 1 << 20);
+            disk.cache = cache;
+            for file in disk.list().unwrap_or_default().into_iter().filter(|file| !old.contains(file)) {
+                let len = disk.len(file).unwrap_or(0);
+                disk.prefetch(FileRange { file, offset: 0, len });
+            }
             self.step(id, Input::JobDone { id: job, result });
         }
     }

@@ -1,29 +1,36 @@
 #![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::IoSliceMut;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use kvsim::base::checksum::fill_with_noise;
+use rustix::fs::{Advice, fadvise};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
-/// Starts a node with a faulty disk. Two files in `scratch` control the disk: it hangs while `hang` exists and is full
-/// while `full` exists.
+/// Starts a node with a faulty disk. Files in `scratch` control the disk: it hangs while `hang` exists, is full while
+/// `full` exists, and finishes no prefetch while `stuck` exists.
 fn node(scratch: &Scratch) -> Node {
+    node_with(scratch, "limits.request_timeout = '500ms'")
+}
+
+fn node_with(scratch: &Scratch, more: &str) -> Node {
     let library = scratch.0.join("faulty_disk.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/real/faulty_disk.c");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status();
     assert!(compiled.expect("the C compiler starts").success());
     let ports = free_ports(2);
-    let mut node =
-        Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "limits.request_timeout = '500ms'");
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], more);
     // The file ends with the `timing` section.
     let settings = scratch.0.join("n/node.toml");
     fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '3s'\n")
         .expect("a disk");
-    let environment =
-        [("LD_PRELOAD", library), ("HANG", scratch.0.join("hang")), ("FULL", scratch.0.join("full"))];
+    let environment = ["HANG", "FULL", "STUCK"].map(|name| (name, scratch.0.join(name.to_lowercase())));
     node.start_with(|command| {
-        command.envs(environment);
+        command.env("LD_PRELOAD", library).envs(environment);
     });
     node.connect().insist(&["SET", "old", "value"]);
     node
@@ -122,4 +129,44 @@ fn a_node_logs_a_full_disk_and_recovers_without_waiting_for_a_write() {
     fs::remove_file(scratch.0.join("full")).expect("it exists");
     logs("the disk has space again");
     assert_eq!(client.insist(&["SET", "new", "value"]), Value::from("OK"));
+}
+
+/// Evicts the node's files from the page cache. Returns false if the file system does not report misses, as tmpfs.
+fn evict(node: &Node) -> bool {
+    let files = fs::read_dir(node.data()).expect("a directory").flatten();
+    let is_missed = |file: &File| {
+        fadvise(file, 0, None, Advice::DontNeed).expect("a regular file");
+        preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
+    };
+    files.flat_map(|entry| File::open(entry.path())).filter(is_missed).count() > 0
+}
+
+#[test]
+fn cached_keys_are_served_while_other_requests_wait_for_the_disk() {
+    let scratch = Scratch::new();
+    let node = node_with(&scratch, "limits.request_timeout = '60s'\nstorage.memtable_bytes = 4194304");
+    let value = |number: u64| {
+        let mut bytes = vec![0; 50_000];
+        fill_with_noise(number, &mut bytes);
+        bytes
+    };
+    let (mut cold, mut warm) = (node.connect(), node.connect());
+    for number in 0..200 {
+        assert_eq!(
+            cold.call(&[b"SET".into(), number.to_string().into_bytes(), value(number)]),
+            Value::from("OK")
+        );
+    }
+    warm.insist(&["SET", "new", "value"]);
+    if !evict(&node) {
+        return eprintln!("skipped: set TMPDIR to a directory on a disk");
+    }
+    fs::write(scratch.0.join("stuck"), "").expect("a new file");
+    let began = Instant::now();
+    (0..40).for_each(|number| cold.send(&["GET", &number.to_string()]));
+    eventually("a request waits for the disk", || (node.info("inputs_parked") > 0).then_some(()));
+    assert_eq!(warm.call(&["GET", "new"]), Value::from("value"));
+    fs::remove_file(scratch.0.join("stuck")).expect("it exists");
+    (0..40).for_each(|number| assert!(cold.receive().expect("a reply").bytes() == value(number)));
+    assert!(began.elapsed() < Duration::from_secs(15), "the loads, not the deadline, should end the wait");
 }

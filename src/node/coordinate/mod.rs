@@ -235,7 +235,8 @@ impl Coordinator {
         ctx: &mut Context,
     ) {
         let age = forwarding.age(deadline, ctx.now);
-        let may_be_late = forwarding.may_be_late(deadline, ctx.timers.suspension(ctx.now.mono), ctx.now);
+        let may_be_late =
+            forwarding.may_be_late(deadline, ctx.timers.suspension(ctx.now.mono, ctx.waited), ctx.now);
         let Forwarding { op, life, hops, zone, request } = forwarding;
         if life != ctx.identity.generation && Some(life) != ctx.arrivals.previous {
             // An earlier life may already have coordinated this write. If the current life coordinated it too, one
@@ -363,7 +364,7 @@ impl Coordinator {
 fn is_stale(request: &Request, consistency: &Consistency, ctx: &Context) -> bool {
     request.id.is_some()
         && request.command.is_write()
-        && ctx.timers.suspension(ctx.now.mono) > Some(consistency.timeout)
+        && ctx.timers.suspension(ctx.now.mono, ctx.waited) > Some(consistency.timeout)
 }
 
 /// Returns the consistency of a register request, which takes only its timeout from the client.

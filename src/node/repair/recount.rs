@@ -12,10 +12,11 @@ use alloc::vec::Vec;
 use crate::base::id::Slot;
 use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
+use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::Replica;
-use crate::node::replica::keyspace;
+use crate::node::replica::{keyspace, prefetch};
 use crate::node::timer::Timer;
 use crate::storage::Suspect;
 
@@ -59,6 +60,14 @@ impl Recount {
 
     /// Loads or computes the next batch of trees after a restart.
     pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        if let Some(slot) = replica.store.next_counted() {
+            let rest = (keyspace::slot_range(slot).0, keyspace::data_range().1);
+            // A batch runs on to the end of its last slot.
+            let size = prefetch::data_size(2 * ctx.config.limits.counted_at_once);
+            if !prefetch::range(rest, size, &mut replica.store, ctx.disk) {
+                return cleanup::wait_for_disk(Timer::Count, ctx);
+            }
+        }
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
         if replica.store.is_counting() {
             let pause = if counted.is_ok() { PAUSE } else { ctx.config.exchange_every };

@@ -15,7 +15,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
-use crate::node::replica::{Replica, pages, promises};
+use crate::node::replica::{Replica, keyspace, pages, prefetch, promises};
 use crate::node::timer::Timer;
 use crate::repair::refetch::{Part, Place};
 use crate::ring::placement::Placement;
@@ -62,7 +62,8 @@ impl SurplusRemoval {
         {
             return false;
         }
-        let mut budget = ctx.config.limits.surplus_removed;
+        let (mut budget, start) = (ctx.config.limits.surplus_removed, replica.store.appended());
+        let mut is_loading = false;
         while budget > 0 {
             let is_concerned = |slot: &Slot| surplus == Surplus::Unknown || !placement.owns(ctx.me(), *slot);
             let Some(slot) = replica.store.forest.slots_from(self.next.0).find(is_concerned) else {
@@ -78,12 +79,21 @@ impl SurplusRemoval {
             if slot > self.next.0 {
                 self.next = (slot, Bytes::default());
             }
-            // If the disk is full or damaged, a later round retries.
             let rest = Part::rest_of_slot(self.next.clone());
+            let range = (keyspace::place(&rest.from), keyspace::place(&rest.to));
+            if !prefetch::range(range, prefetch::data_size(budget), &mut replica.store, ctx.disk) {
+                is_loading = true;
+                break;
+            }
+            // If the disk is full or damaged, a later round retries.
             let Ok(keys) = pages::keys(&mut replica.store, &rest, OnDamage::Fail, &mut budget, ctx.disk)
             else {
                 return false;
             };
+            if !prefetch::keys(&keys, usize::MAX, &mut replica.store, ctx) {
+                is_loading = true;
+                break;
+            }
             if self.handle(&keys, surplus, placement, hand_over, replica, ctx).is_err() {
                 return false;
             }
@@ -91,14 +101,7 @@ impl SurplusRemoval {
                 self.next = (Slot(slot.0 + 1), Bytes::default());
             }
         }
-        // Clients do not add to the surplus, so its removal never needs to hurry.
-        cleanup::resume_later(
-            Timer::Surplus,
-            Duration::ZERO,
-            ctx.config.limits.surplus_removed,
-            replica,
-            ctx,
-        );
+        resume(is_loading && replica.store.appended() == start, replica, ctx);
         false
     }
 
@@ -133,6 +136,15 @@ impl SurplusRemoval {
         }
         Ok(())
     }
+}
+
+/// Schedules the next step. A step that has removed anything takes its full pause, even if the disk has cut it short.
+fn resume(has_only_waited: bool, replica: &Replica, ctx: &mut Context) {
+    if has_only_waited {
+        return cleanup::wait_for_disk(Timer::Surplus, ctx);
+    }
+    // Clients do not add to the surplus, so its removal never needs to hurry.
+    cleanup::resume_later(Timer::Surplus, Duration::ZERO, ctx.config.limits.surplus_removed, replica, ctx);
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ use crate::node::repair::comparison::Comparison;
 use crate::node::repair::leavers::Leavers;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
-use crate::node::replica::{Replica, keyspace, promises};
+use crate::node::replica::{Replica, keyspace, prefetch, promises};
 use crate::node::timer::Timer;
 use crate::ring::placement::Placement;
 use crate::storage::Position;
@@ -352,7 +352,14 @@ impl Sweep {
         let can_remove = self.can_remove(ctx);
         let Some(from) = self.next.take_if(|_| can_remove) else { return };
         let (max, mut done, before) = (ctx.config.limits.tombstones_swept, 0, replica.store.appended());
-        let (keys, mut rest) = deleted(from, max, replica, ctx);
+        let index = (from.clone().max(keyspace::deleted_range().0), keyspace::deleted_range().1);
+        let batch = prefetch::range(index, prefetch::index_size(max), &mut replica.store, ctx.disk)
+            .then(|| deleted(from.clone(), max, replica, ctx))
+            .filter(|(keys, _)| prefetch::keys(keys, max, &mut replica.store, ctx));
+        let Some((keys, mut rest)) = batch else {
+            self.next = Some(from);
+            return cleanup::wait_for_disk(Timer::Tombstones, ctx);
+        };
         for key in &keys {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
             done += weight(sweep_key(key, self, replica, ctx).unwrap_or(0));

@@ -16,6 +16,7 @@ pub mod keyspace;
 pub mod names;
 pub mod numbering;
 pub mod pages;
+pub mod prefetch;
 pub mod promises;
 pub mod queue;
 pub mod saved_trees;

@@ -11,12 +11,12 @@ use crate::causal::siblings::SiblingsRef;
 use crate::disk::Disk;
 use crate::node::limits::Limits;
 use crate::node::replica::fingerprint::fingerprint;
-use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError, weight};
+use crate::node::replica::{keyspace, prefetch};
 use crate::repair::merkle::leaf_of;
 use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part};
-use crate::storage::{OnDamage, ReadError};
+use crate::storage::{OnDamage, ReadError, ScanSize};
 
 /// The [`weight`] of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
 const JUMP_AFTER: usize = 16;
@@ -98,6 +98,25 @@ pub fn gather(
     content.may_pass = !content.unknown.is_empty() && store.engine.may_pass(disk);
     content.limit_unknown(limits.refetch_unknown);
     Ok(content)
+}
+
+/// Prefetches the page that [`gather`] would read. Returns false while the disk is loading.
+pub fn prefetch_page(
+    store: &mut Store,
+    part: &Part,
+    shared: &dyn Fn(Slot) -> bool,
+    size: ScanSize,
+    disk: &mut dyn Disk,
+) -> bool {
+    let mut slots = part.slots();
+    let runs = core::iter::from_fn(|| {
+        let from = (slots.find(|&slot| shared(slot))?, Bytes::default()).max(part.from.clone());
+        let to = slots
+            .find(|&slot| !shared(slot))
+            .map_or_else(|| part.to.clone(), |slot| (slot, Bytes::default()));
+        Some((keyspace::place(&from), keyspace::place(&to)))
+    });
+    store.engine.prefetch_scan(&mut runs.take(JUMPS_MAX + 1), (size, prefetch::data_size(JUMP_AFTER)), disk)
 }
 
 /// Fills an empty page with entries, skipping slots that are not `shared`.

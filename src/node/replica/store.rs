@@ -31,6 +31,9 @@ use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 /// The typical size of a stored key's clock and version headers.
 const METADATA_BYTES: usize = 64;
 
+/// The number of bytes that take about as long to read as one more entry.
+pub const ENTRY_BYTES: usize = 4 << 10;
+
 /// The number of bytes of saved trees that take about as long to load as one entry takes to count.
 const LOADED_AS_ONE: u64 = 32;
 
@@ -201,6 +204,11 @@ impl Store {
             self.awaits_recount |= self.engine.is_damaged();
         }
         Ok(())
+    }
+
+    /// Returns the slot that the next call to [`Store::count`] scans first, unless that call loads saved trees.
+    pub fn next_counted(&self) -> Option<Slot> {
+        self.uncounted.filter(|_| !self.saved.is_loading())
     }
 
     /// Returns whether any trees have yet to be loaded or computed. Until all trees are ready, the forest does not
@@ -608,10 +616,9 @@ impl Store {
     }
 }
 
-/// Returns the number of entries that a value of `bytes` bytes counts as when the work in a step is limited. Reading
-/// 4 KiB costs about as much as reading an entry.
+/// Returns the number of entries that a value of `bytes` bytes counts as when the work in a step is limited.
 pub fn weight(bytes: usize) -> usize {
-    1 + bytes / (4 << 10)
+    1 + bytes / ENTRY_BYTES
 }
 
 /// Returns whether a key belongs in the index of keys that await a sweep.

@@ -222,6 +222,12 @@ fn work(out: &mut Metrics, now: &Snapshot) {
     out.gauge("open_operations", "The number of operations in progress.", report.status.open_ops);
     out.gauge("queue_events", "The number of inputs in the node's queue.", report.queue.events);
     out.gauge("queue_bytes", "The total size of the inputs in the node's queue.", report.queue.bytes);
+    out.describe(
+        "inputs_parked_total",
+        "counter",
+        "The requests and frames that have waited for a disk read.",
+    );
+    out.value("inputs_parked_total", "", report.counters.inputs_parked);
     out.gauge("requests_in_progress", "The number of client requests in progress.", report.queue.requests);
     out.describe("request_seconds", "histogram", "Request latency, from arrival to result.");
     for (kind, histogram) in KINDS.iter().zip(&counters.requests) {

@@ -22,6 +22,9 @@ const OTHER_BYTES: u64 = 128 << 20;
 /// The minimum ratio of the remaining memory to the memtable size. While flushes are behind, two memtables and their
 /// spare chunks take up to five times that size.
 const MEMORY_RATIO: u64 = 12;
+/// The largest default for the block cache, in bytes. The cache grows with the memory, because a read is much slower if
+/// it has to decompress its table's index first.
+const CACHE_MAX: u64 = 1 << 30;
 
 /// Returns the default memtable size for `members` members that share the directory `data`, which need not exist yet.
 pub fn memtable_bytes(data: &Path, members: u16) -> u64 {
@@ -33,10 +36,11 @@ pub fn memtable_bytes(data: &Path, members: u16) -> u64 {
     for_share(bytes / u64::from(members)).min(for_memory(memory_share(members)))
 }
 
-/// Lowers the other defaults to what a member with `memory` bytes can afford.
+/// Adapts the other defaults to what a member with `memory` bytes can afford.
 pub fn fit(node: &mut Config, memory: u64) {
     let (storage, limits) = (&mut node.storage, &mut node.limits);
     storage.cache_bytes = fitted(storage.cache_bytes as usize, memory / 16, 8 << 20) as u64;
+    storage.cache_bytes = storage.cache_bytes.max((memory / 32).min(CACHE_MAX));
     limits.answered_bytes = fitted(limits.answered_bytes, memory / 16, 16 << 20);
     limits.register_bytes = fitted(limits.register_bytes, memory / 16, 16 << 20);
     // Hints are on disk, but each takes about 270 bytes in their index, which gets a quarter of the remaining memory.
@@ -106,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_small_container_gets_a_small_cache_and_keeps_few_hints() {
-        assert_eq!(defaults().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 32]);
+        assert_eq!(defaults().map(|node| node.storage.cache_bytes >> 20), [8, 16, 32, 32, 1024]);
         assert_eq!(defaults().map(|node| node.limits.register_bytes >> 20), [16, 16, 32, 64, 256]);
         assert_eq!(defaults().map(|node| node.limits.hints_bytes_max >> 20), [256; 5]);
         assert_eq!(defaults().map(|node| node.limits.hints_max >> 10), [64, 128, 384, 896, 4096]);

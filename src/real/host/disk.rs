@@ -8,7 +8,9 @@
 mod ahead;
 pub mod behind;
 pub mod impatient;
+mod misses;
 mod open;
+pub mod readers;
 pub mod traffic;
 
 use std::collections::BTreeMap;
@@ -21,11 +23,13 @@ use std::sync::{Arc, Mutex};
 use std::vec::Vec;
 
 use crate::base::checksum::fill_with_noise;
-use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
+use crate::disk::{Disk, DiskError, FileKind, FileName, FileRange, SyncTarget};
 use crate::real::host::close::Closer;
 use crate::real::host::descriptors::CAUSES;
 use crate::real::host::disk::ahead::ReadAhead;
+use crate::real::host::disk::misses::Misses;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
+use crate::real::host::disk::readers::Readers;
 
 /// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many open
 /// files per process.
@@ -33,6 +37,9 @@ const OPEN_MAX: usize = 512;
 
 /// The number of bytes of padding that [`Disk::pad`] writes before it tries to allocate the rest.
 const PADDING_WRITTEN: usize = 4 << 10;
+
+/// The most bytes that a prefetch reads with one system call.
+const PREFETCH_CHUNK: u64 = 128 << 10;
 
 /// The name of the file that is locked while a process has the directory open.
 pub const LOCK: &str = "lock";
@@ -48,6 +55,7 @@ struct Folder {
     version: AtomicU64,
     /// The number of times that an append has found the disk full.
     shortages: AtomicU64,
+    misses: Misses,
     /// The lock file, which stays locked for as long as any handle exists.
     _lock: File,
 }
@@ -58,6 +66,9 @@ pub struct RealDisk {
     folder: Arc<Folder>,
     syncs: bool,
     ahead: ReadAhead,
+    readers: Option<Readers>,
+    /// The latest range for which [`Disk::prefetch`] has returned false on this handle.
+    awaited: Option<FileRange>,
 }
 
 /// The mode of new files that contain data. It protects them even in a directory that others can read, such as a mount
@@ -86,15 +97,34 @@ impl RealDisk {
             }
         }
         let (open, closer) = (Mutex::new(BTreeMap::new()), Closer::spawn()?);
-        let (version, shortages) = Default::default();
-        let folder = Folder { path: path.to_path_buf(), open, closer, version, shortages, _lock: lock };
-        Ok(RealDisk { folder: Arc::new(folder), syncs: true, ahead: ReadAhead::default() })
+        let (version, shortages, misses) = Default::default();
+        let folder =
+            Folder { path: path.to_path_buf(), open, closer, version, shortages, misses, _lock: lock };
+        Ok(RealDisk {
+            folder: Arc::new(folder),
+            syncs: true,
+            ahead: ReadAhead::default(),
+            readers: None,
+            awaited: None,
+        })
     }
 
     /// Returns a handle whose syncs merely hand the data to the operating system. The data then survives a process
     /// crash but not a machine crash.
     pub fn without_syncs(self) -> RealDisk {
         RealDisk { syncs: false, ..self }
+    }
+
+    /// Enables prefetching on this handle and its later clones. `notify` is called whenever a load has ended.
+    pub fn start_readers(&mut self, notify: impl Fn(FileRange) + Send + Sync + 'static) -> Readers {
+        // An idle thread must not keep the directory locked.
+        let folder = Arc::downgrade(&self.folder);
+        let load = move |range| {
+            if let Some(folder) = folder.upgrade() {
+                folder.all_chunks(range, |open, offset, chunk| open.read_at(offset, chunk).is_ok());
+            }
+        };
+        self.readers.insert(Readers::new(load, notify)).clone()
     }
 
     /// Returns the directory's path.
@@ -149,6 +179,42 @@ impl Folder {
         Ok(open)
     }
 
+    /// Reads at least the first `needed` bytes of `buffer`, unless the file ends before that.
+    fn read(
+        &self,
+        file: FileName,
+        offset: u64,
+        buffer: &mut [u8],
+        needed: usize,
+    ) -> Result<usize, DiskError> {
+        let open = self.file(file, false)?;
+        if file.kind == FileKind::Table
+            && let Some(read) = open.read_cached(offset, buffer)
+        {
+            if read >= needed {
+                return Ok(read);
+            }
+            self.misses.note();
+        }
+        open.read_at(offset, buffer)
+    }
+
+    /// Returns false if part of `range` is known to be missing from the page cache.
+    fn is_cached(&self, range: FileRange) -> bool {
+        self.all_chunks(range, |open, offset, chunk| {
+            open.read_cached(offset, chunk).is_none_or(|read| read == chunk.len())
+        })
+    }
+
+    /// Returns whether `read` returns true for each chunk of `range` that exists.
+    fn all_chunks(&self, range: FileRange, read: impl Fn(&OpenFile, u64, &mut [u8]) -> bool) -> bool {
+        let Ok(open) = self.file(range.file, false) else { return true };
+        let end = range.offset.saturating_add(range.len).min(open.len());
+        let mut buffer = std::vec![0; range.len.min(PREFETCH_CHUNK) as usize];
+        let mut offsets = (range.offset..end).step_by(PREFETCH_CHUNK as usize);
+        offsets.all(|offset| read(&open, offset, &mut buffer[..(end - offset).min(PREFETCH_CHUNK) as usize]))
+    }
+
     /// Frees the space that deleted files still hold, and trims unused space from the end of each log that is not being
     /// written to.
     fn make_space(&self) {
@@ -174,7 +240,21 @@ impl Disk for RealDisk {
         let folder = &self.folder;
         let version = folder.version.load(Ordering::Acquire);
         self.ahead
-            .read((file, version), offset, buffer, |buffer| folder.file(file, false)?.read_at(offset, buffer))
+            .read((file, version), offset, buffer, |buffer, needed| folder.read(file, offset, buffer, needed))
+    }
+
+    fn is_cold(&mut self) -> bool {
+        self.readers.is_some() && self.folder.misses.are_recent()
+    }
+
+    fn prefetch(&mut self, range: FileRange) -> bool {
+        let is_cached = || self.folder.is_cached(range);
+        let is_ready = self.readers.as_ref().is_none_or(|readers| readers.prefetch(range, is_cached));
+        if !is_ready {
+            self.folder.misses.note();
+            self.awaited = Some(range);
+        }
+        is_ready
     }
 
     /// Fails if another program has deleted the file, so that a scrub notices. The file stays open and readable,

@@ -19,7 +19,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::Edit;
-use crate::disk::DiskError;
+use crate::disk::{DiskError, FileRange};
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::wire::Sender;
@@ -95,6 +95,8 @@ pub enum Event {
         id: JobId,
         result: JobResult,
     },
+    /// A prefetch has finished loading this range.
+    Loaded(FileRange),
     /// A request to list up to `max` keys starting at `from`.
     List {
         from: Place,
@@ -240,6 +242,7 @@ impl Event {
             | Event::PeerClosed(_)
             | Event::Synced { .. }
             | Event::JobDone { .. }
+            | Event::Loaded(_)
             | Event::Died(_)
             | Event::Stopping
             | Event::AwaitForwards(_)
@@ -519,7 +522,8 @@ impl Outlet {
     }
 }
 
-fn payload(command: &Command) -> usize {
+/// Returns the size of the values and the context in a command, in bytes.
+pub fn payload(command: &Command) -> usize {
     let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len());
     match command {
         Command::Put { value, context, .. } => value.len() + len(context),

@@ -51,6 +51,8 @@ pub struct Counters {
     pub ops_refused: u64,
     /// The number of incoming frames dropped because the inbox was full.
     pub frames_refused: u64,
+    /// The number of requests and frames that were held back until the disk had loaded some data.
+    pub inputs_parked: u64,
 }
 
 impl Default for Counters {
@@ -70,6 +72,7 @@ impl Default for Counters {
             frames_dropped: 0,
             ops_refused: 0,
             frames_refused: 0,
+            inputs_parked: 0,
         }
     }
 }
@@ -172,6 +175,7 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "syncs", counters.syncs);
     line(&mut out, "queue_events", queue.events);
     line(&mut out, "queue_bytes", queue.bytes);
+    line(&mut out, "inputs_parked", counters.inputs_parked);
     section(&mut out, "Durations");
     for (kind, histogram) in KINDS.iter().zip(&counters.requests) {
         let counts: Vec<String> = histogram.counts.iter().map(ToString::to_string).collect();

@@ -19,10 +19,11 @@ use crate::real::host::clock::Clock;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::error::ServeError;
-use crate::real::host::inbox::{self, Inbox};
+use crate::real::host::inbox::{self, Event, Inbox};
 use crate::real::host::info::Counters;
 use crate::real::host::jobs;
 use crate::real::host::owner::Owner;
+use crate::real::host::parked::Parked;
 use crate::real::host::quarantine::Quarantine;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::{ListenError, Listener};
@@ -81,8 +82,10 @@ impl Member {
             info!("this node last ran at {address}: checking that it is no longer running there");
         }
 
-        let disk = Impatient::spawn(disk)?;
         let (inbox, outlet) = inbox::with_capacity(config.inbox);
+        let loads = inbox.clone();
+        let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
+        let disk = Impatient::spawn(disk)?;
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,
@@ -105,7 +108,8 @@ impl Member {
             callers: Callers::default(),
             founding: None,
             quarantine: Quarantine::open(&config.data)?,
-            gauges: Gauges::spawn(config.data.clone(), seat.idle.clone())?,
+            gauges: Gauges::spawn(config.data.clone(), seat.idle.clone(), readers)?,
+            parked: Parked::new(&config.node),
             forwards_ended: None,
         };
         Ok(Member { node: sender.node, inbox, owner })

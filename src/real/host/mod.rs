@@ -22,6 +22,7 @@ pub mod member;
 pub mod orders;
 pub mod outage;
 pub mod owner;
+pub mod parked;
 pub mod quarantine;
 pub mod report;
 pub mod seat;

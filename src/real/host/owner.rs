@@ -12,6 +12,7 @@ use tracing::warn;
 
 use crate::base::bytes::Bytes;
 use crate::base::time;
+use crate::disk::Disk;
 use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
@@ -28,6 +29,7 @@ use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
+use crate::real::host::parked::{Parked, Prefetch};
 use crate::real::host::quarantine::{self, Quarantine, Verdict};
 use crate::real::host::report::Report;
 use crate::real::host::sync::Syncs;
@@ -64,6 +66,7 @@ pub struct Owner {
     pub jobs: Sender<(JobId, Job)>,
     pub counters: Counters,
     pub callers: Callers,
+    pub parked: Parked,
     /// The founding ID of the cluster whose settings were last compared with this node's.
     pub founding: Option<u32>,
     pub quarantine: Quarantine,
@@ -122,7 +125,7 @@ fn weight(event: &Event) -> usize {
     }
 }
 
-/// Returns whether an event starts a read.
+/// Returns whether an event may start a read.
 fn is_read(event: &Event) -> bool {
     match event {
         Event::Client(batch) => batch.requests.iter().any(|asked| !asked.request.command.is_write()),
@@ -130,9 +133,9 @@ fn is_read(event: &Event) -> bool {
             message: Message::Forward(forwarding) | Message::ForwardUntil(forwarding, _), ..
         } => !forwarding.request.command.is_write(),
         Event::Peer { message: Message::Register { ask, .. }, .. } => matches!(**ask, RegisterAsk::Look),
-        Event::Peer { message: Message::Fetch { .. } | Message::List { .. }, .. } | Event::List { .. } => {
-            true
-        }
+        Event::Peer { message: Message::Fetch { .. } | Message::List { .. }, .. }
+        | Event::List { .. }
+        | Event::Loaded(_) => true,
         _ => false,
     }
 }
@@ -147,7 +150,8 @@ impl Owner {
         while ended.is_none() {
             self.publish();
             self.links.flush();
-            if let Some(signal) = self.forwards_ended.take_if(|_| !self.node.look().owes_outcomes()) {
+            let owes_outcomes = || self.node.look().owes_outcomes() || self.parked.has_forwards();
+            if let Some(signal) = self.forwards_ended.take_if(|_| !owes_outcomes()) {
                 let _late = signal.send(());
             }
             ended = self.turn().await;
@@ -158,7 +162,7 @@ impl Owner {
 
     /// Waits for the next event or deadline, then processes a batch of events.
     async fn turn(&mut self) -> Option<Ended> {
-        let deadline = self.node.next_wake();
+        let deadline = self.node.next_wake().into_iter().chain(self.parked.deadline()).min();
         let wait = deadline.map(|deadline| self.clock.until(deadline));
         let mut next = if wait == Some(Duration::ZERO) {
             // If each step of a cleanup outlasts its pause, a timer is always due, but the connections must still run.
@@ -173,7 +177,7 @@ impl Owner {
             if left == 0 || is_read(&event) {
                 self.syncs.note_demand();
             }
-            let ended = self.handle(event);
+            let ended = self.handle(event).or_else(|| self.release(began));
             if ended.is_some() {
                 return ended;
             }
@@ -186,7 +190,7 @@ impl Owner {
             }
         }
         // The last step fires any due timers and starts a single sync for all writes in the batch.
-        let ended = self.step_as(Input::Wake, false);
+        let ended = self.release(began).or_else(|| self.step_as(Input::Wake, self.waited(), false));
         if left == 0 && ended.is_none() {
             self.links.flush();
             tokio::task::yield_now().await;
@@ -202,9 +206,10 @@ impl Owner {
         let waited = self.waited();
         let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
         for (tag, Asked { request, wants_context, .. }) in tags.zip(requests) {
+            let Some(input) = self.admit(Input::Client { tag, request, wants_context }) else { continue };
             let mut env =
                 Env { is_followed: true, usage, waited, ..Env::new(now, &mut self.disk, &mut self.out) };
-            self.node.step(Input::Client { tag, request, wants_context }, &mut env);
+            self.node.step(input, &mut env);
             // The next step may change the sender details, so frames must be sent before that step.
             if !self.out.sends.is_empty() && self.execute().is_some() {
                 break;
@@ -236,6 +241,10 @@ impl Owner {
                 self.step(Input::Synced { ticket, result })
             }
             Event::JobDone { id, result } => self.step(Input::JobDone { id, result }),
+            Event::Loaded(range) => {
+                self.parked.note_loaded(range, self.clock.mono());
+                None
+            }
             Event::Peek { key, ticket } => {
                 self.peek(&key, ticket);
                 None
@@ -300,15 +309,45 @@ impl Owner {
     }
 
     fn step(&mut self, input: Input) -> Option<Ended> {
-        self.step_as(input, true)
+        let input = self.admit(input)?;
+        self.step_as(input, self.waited(), true)
     }
 
-    fn step_as(&mut self, input: Input, is_followed: bool) -> Option<Ended> {
-        let mut env = Env {
-            is_followed,
-            waited: self.waited(),
-            ..Env::new(self.clock.now(), &mut self.disk, &mut self.out)
-        };
+    /// Returns `input`, unless it has to wait for the disk.
+    fn admit(&mut self, input: Input) -> Option<Input> {
+        if self.parked.is_empty() && !self.disk.is_cold() {
+            return Some(input);
+        }
+        let waited = self.waited();
+        let admitted = self.prefetching(|parked, now, prefetch| parked.admit(input, waited, now, prefetch));
+        self.counters.inputs_parked += u64::from(admitted.is_none());
+        admitted
+    }
+
+    /// Passes the inputs that have finished waiting to the node, for the rest of the batch that `began` at that time.
+    /// At least one input goes ahead, so that a busy node cannot starve them.
+    fn release(&mut self, began: std::time::Instant) -> Option<Ended> {
+        while !self.parked.is_empty() {
+            let (input, waited) = self.prefetching(Parked::release)?;
+            let ended = self.step_as(input, waited, true);
+            if ended.is_some() || began.elapsed() >= BATCH_TIME && !self.parked.is_full() {
+                return ended;
+            }
+        }
+        None
+    }
+
+    fn prefetching<T>(&mut self, act: impl FnOnce(&mut Parked, time::Instant, Prefetch) -> T) -> T {
+        let now = self.clock.now();
+        act(&mut self.parked, now.mono, &mut |input| {
+            let is_ready = self.node.prefetch(input, &mut Env::new(now, &mut self.disk, &mut self.out));
+            self.disk.awaited().filter(|_| !is_ready)
+        })
+    }
+
+    fn step_as(&mut self, input: Input, waited: time::Duration, is_followed: bool) -> Option<Ended> {
+        let mut env =
+            Env { is_followed, waited, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
         env.usage = self.gauges.read(env.now.mono, self.outlet.refused());
         self.counters.stall.watch(env.now.mono);
         self.node.step(input, &mut env);
@@ -424,6 +463,11 @@ impl Owner {
             if !matches!(event, Event::Stop)
                 && let Some(ended) = self.handle(event)
             {
+                return ended;
+            }
+        }
+        while let Some((input, waited)) = self.parked.take_oldest(self.clock.mono()) {
+            if let Some(ended) = self.step_as(input, waited, true) {
                 return ended;
             }
         }

@@ -1,4 +1,4 @@
-//! [`Gauges`]: measures how busy the node's thread is and how full its file system is.
+//! [`Gauges`]: measures how busy the node's threads are and how full its file system is.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::{thread, time};
 
 use crate::base::time::{Duration, Instant};
 use crate::member::meter::Usage;
+use crate::real::host::disk::readers::Readers;
 use crate::real::host::seat::Idle;
 
 /// A fast writer can use up the free space on a small disk within a second.
@@ -21,6 +22,7 @@ pub struct Gauges {
     /// The idle time from before the measurement began.
     idle_before: time::Duration,
     space: Arc<Space>,
+    readers: Readers,
 }
 
 /// The latest measurement of the file system.
@@ -32,9 +34,9 @@ struct Space {
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
-    pub fn spawn(folder: PathBuf, idle: Arc<Idle>) -> io::Result<Gauges> {
+    pub fn spawn(folder: PathBuf, idle: Arc<Idle>, readers: Readers) -> io::Result<Gauges> {
         let space = Arc::new(Space { fill: AtomicU8::new(0), free: AtomicU64::new(UNKNOWN) });
-        let gauges = Gauges { idle_before: idle.total(), idle, space };
+        let gauges = Gauges { idle_before: idle.total(), idle, space, readers };
         let shared = Arc::downgrade(&gauges.space);
         thread::Builder::new().name("fill".into()).spawn(move || {
             while let Some(space) = shared.upgrade() {
@@ -52,7 +54,14 @@ impl Gauges {
         let idle = self.idle.total().saturating_sub(self.idle_before);
         let worked = Duration(now.0.saturating_sub(idle.as_nanos() as u64));
         let free = Some(self.space.free.load(Ordering::Relaxed)).filter(|&free| free != UNKNOWN);
-        Usage { worked, refused: requests + frames, fill: self.space.fill.load(Ordering::Relaxed), free }
+        let prefetched = Duration(self.readers.busy().as_nanos() as u64);
+        Usage {
+            worked,
+            prefetched,
+            refused: requests + frames,
+            fill: self.space.fill.load(Ordering::Relaxed),
+            free,
+        }
     }
 }
 

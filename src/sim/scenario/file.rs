@@ -156,6 +156,7 @@ pub(super) struct Reordering {
 pub(super) struct Disk {
     pub sync: Option<Spans>,
     pub slow: Option<As<Ppm>>,
+    pub cold: Option<bool>,
     pub bytes: Option<Spanned<u64>>,
 }
 

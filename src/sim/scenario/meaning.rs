@@ -250,7 +250,8 @@ fn disk(disk: &file::Disk) -> Checked<DiskPlan> {
     let default = (Duration::from_micros(100), Duration::from_micros(400));
     let (sync_min, sync_max) = between("sync", &disk.sync, default)?;
     let bytes = disk.bytes.is_some().then(|| within("bytes", &disk.bytes, 0, 1, 1 << 40)).transpose()?;
-    Ok(DiskPlan { sync_min, sync_max, slow: disk.slow.map_or(Ppm(5_000), |slow| slow.0), bytes })
+    let slow = disk.slow.map_or(Ppm(5_000), |slow| slow.0);
+    Ok(DiskPlan { sync_min, sync_max, slow, bytes, is_cold: disk.cold.unwrap_or(false) })
 }
 
 fn clocks(clocks: &file::Clocks) -> Checked<ClockPlan> {

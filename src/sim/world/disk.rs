@@ -9,6 +9,7 @@ pub mod durable;
 mod faulty;
 mod inject;
 mod inode;
+mod page_cache;
 
 use std::vec::Vec;
 
@@ -16,10 +17,11 @@ use self::content::Content;
 use self::inode::Inode;
 use crate::base::rng::{Ppm, Stream};
 use crate::base::sorted::SortedMap;
-use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
+use crate::disk::{Disk, DiskError, FileKind, FileName, FileRange, SyncTarget};
 
 use self::faulty::Faulty;
 pub use self::faulty::{Asked, Damage, DiskFault, Files, stream};
+pub use self::page_cache::PageCache;
 
 /// What happens to unsynced bytes and directory changes in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -102,6 +104,8 @@ pub struct SimDisk {
     faulty: Faulty,
     /// Whether syncs are stalled. A node that asks does not start a blocking sync.
     pub hangs: bool,
+    /// The page cache if the disk is cold, or `None` if all data is in memory.
+    pub cache: Option<PageCache>,
 }
 
 /// An unreadable position in a file.
@@ -415,6 +419,9 @@ impl Disk for SimDisk {
         self.alive()?;
         self.check_read(file, offset, buffer.len() as u64)?;
         let read = self.content(file)?.read_at(offset, buffer);
+        if let Some(cache) = &mut self.cache {
+            cache.blocking_reads += u64::from(!cache.load(FileRange { file, offset, len: read as u64 }));
+        }
         self.cost.reads += 1;
         self.cost.read_bytes += read as u64;
         Ok(read)
@@ -459,6 +466,14 @@ impl Disk for SimDisk {
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
         self.alive()?;
         Ok(self.names.keys().copied().collect())
+    }
+
+    fn is_cold(&mut self) -> bool {
+        self.cache.is_some()
+    }
+
+    fn prefetch(&mut self, range: FileRange) -> bool {
+        self.cache.as_mut().is_none_or(|cache| cache.load(range))
     }
 
     fn responds(&mut self) -> bool {

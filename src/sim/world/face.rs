@@ -23,6 +23,8 @@ impl Core {
     }
 
     pub fn step(&mut self, input: Input, env: &mut Env) -> Sender {
+        // A load takes no time here. To a node, a held-back input looks like one that the network has delayed.
+        while !self.0.prefetch(&input, env) {}
         self.0.step(input, env);
         self.0.sender()
     }

@@ -19,7 +19,7 @@ use crate::node::outbox::{Halt, Outbox};
 use crate::node::wire::Sender;
 use crate::ring::placement::Placement;
 use crate::sim::world::clock::{Clock, ClockPlan};
-use crate::sim::world::disk::{Cost, SimDisk, SyncMark, Unsynced};
+use crate::sim::world::disk::{Cost, PageCache, SimDisk, SyncMark, Unsynced};
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::impair::Impairments;
@@ -71,6 +71,8 @@ pub struct DiskPlan {
     pub slow: Ppm,
     /// The size of each disk, or `None` if it is unlimited.
     pub bytes: Option<u64>,
+    /// Whether the tables are mostly absent from memory, so that nodes prefetch.
+    pub is_cold: bool,
 }
 
 /// A sync in progress, together with the node or job that requested it.
@@ -168,6 +170,8 @@ pub struct Host {
     boots: Stream,
     sync_latency: Stream,
     slow_syncs: Stream,
+    /// The page cache of a cold disk. Only the node's steps use it, so that the judge's reads leave no trace.
+    page_cache: Option<PageCache>,
     torn: Stream,
 }
 
@@ -253,6 +257,7 @@ impl Host {
             boots: stream("host.boot"),
             sync_latency: stream("disk.sync"),
             slow_syncs: stream("disk.slow"),
+            page_cache: plan.is_cold.then(PageCache::default),
             torn: stream("disk.torn"),
         }
     }
@@ -341,6 +346,8 @@ impl Host {
         self.impairments.met().extend(self.clock.faults());
         let (fill, free) = (self.disk.fill(), self.disk.free());
         self.disk.hangs = self.impairments.stalls_now();
+        self.page_cache.iter_mut().for_each(|cache| cache.advance(now));
+        self.disk.cache = self.page_cache.take();
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
         (env.usage.worked, env.usage.fill, env.usage.free) = (self.worked, fill, free);
@@ -348,6 +355,7 @@ impl Host {
         env.is_followed = self.batched > 0;
         env.waited = core::mem::take(&mut self.waited);
         self.sender = Some(node.step(input, &mut env));
+        self.page_cache = self.disk.cache.take();
         self.disk.hangs = false;
         self.charge(now);
     }

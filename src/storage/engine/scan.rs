@@ -107,10 +107,8 @@ impl Engine {
         disk: &mut dyn Disk,
         each: EntryVisitor,
     ) -> Result<(), ReadError> {
-        let memtables =
-            core::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.memtable));
         let mut sources: Vec<MergeSource> =
-            memtables.map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
+            self.memtables().map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
         let places: Vec<BlockId> = around.iter().flat_map(Suspect::places).collect();
         // The suspects that hide older entries, each with the index of its source.
         let mut hiding = Vec::new();

@@ -15,6 +15,7 @@ pub mod filter;
 mod lz4;
 mod pack;
 pub mod pages;
+pub mod prefetch;
 pub mod reader;
 pub mod suspect;
 pub mod writer;

@@ -99,7 +99,7 @@ impl<'a> Pages<'a> {
         }
     }
 
-    fn read(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
+    pub(super) fn read(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
         let damaged = ReadError { file, offset: handle.offset };
         if handle.len > BLOCK_MAX {
             return Err(damaged);

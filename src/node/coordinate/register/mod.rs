@@ -101,7 +101,7 @@ impl Registers {
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
         // The request may have waited through a suspension of this node.
-        let age = age.max(ctx.timers.suspension(ctx.now.mono).unwrap_or_default());
+        let age = age.max(ctx.timers.suspension(ctx.now.mono, ctx.waited).unwrap_or_default());
         let key = request.key.clone();
         self.tasks.insert(op, RegisterTask { asker, request, age, started, deadline, is_sent: false });
         match self.rounds.get_mut(&key) {

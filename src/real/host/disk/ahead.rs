@@ -42,37 +42,39 @@ impl Clone for ReadAhead {
 
 impl ReadAhead {
     /// Fills `buffer` from `offset` in `file`, using `fetch` to read the file. `version` must change whenever any file
-    /// is modified, unless the modification is an append.
+    /// is modified, unless the modification is an append. `fetch` also receives the number of bytes that are needed
+    /// now, and should not wait for the rest.
     pub fn read(
         &mut self,
         (file, version): (FileName, u64),
         offset: u64,
         buffer: &mut [u8],
-        mut fetch: impl FnMut(&mut [u8]) -> Result<usize, DiskError>,
+        mut fetch: impl FnMut(&mut [u8], usize) -> Result<usize, DiskError>,
     ) -> Result<usize, DiskError> {
         if core::mem::replace(&mut self.version, version) != version {
             self.windows.clear();
         }
-        let end = offset.saturating_add(buffer.len() as u64);
+        let needed = buffer.len();
+        let end = offset.saturating_add(needed as u64);
         let Some(window) = self.windows.iter_mut().find(|window| window.file == file) else {
             self.windows.truncate(FILES_MAX - 1);
             self.windows.push_front(Window { file, start: offset, next: end, bytes: Vec::new(), left: 0 });
-            return fetch(buffer);
+            return fetch(buffer, needed);
         };
         if core::mem::replace(&mut window.next, end) != offset {
             (window.start, window.left) = (offset, 0);
-            return fetch(buffer);
+            return fetch(buffer, needed);
         }
         let size = ((offset - window.start) / 4).clamp(WINDOW_MIN as u64, WINDOW_MAX as u64) as usize;
         if window.left < buffer.len() && buffer.len() <= size / 2 {
             window.bytes.resize(size, 0);
             // An error may concern a later block, so it must not fail this read.
-            window.left = fetch(&mut window.bytes).unwrap_or(0);
+            window.left = fetch(&mut window.bytes, needed).unwrap_or(0);
             window.bytes.truncate(window.left);
         }
         let Some(bytes) = window.bytes[window.bytes.len() - window.left..].get(..buffer.len()) else {
             window.left = 0;
-            return fetch(buffer);
+            return fetch(buffer, needed);
         };
         buffer.copy_from_slice(bytes);
         window.left -= buffer.len();
@@ -104,7 +106,7 @@ mod tests {
         fn read(&mut self, at: usize) -> Result<bool, DiskError> {
             let (mut buffer, rest) = ([0; 1000], &self.content[at..]);
             let file = (FileName::new(FileKind::Table, 1), self.version);
-            let len = self.ahead.read(file, at as u64, &mut buffer, |buffer| {
+            let len = self.ahead.read(file, at as u64, &mut buffer, |buffer, _| {
                 self.fetches += 1;
                 let len = buffer.len().min(rest.len());
                 buffer[..len].copy_from_slice(&rest[..len]);

@@ -16,7 +16,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use std::vec::Vec;
 
-use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
+use crate::disk::{Disk, DiskError, FileKind, FileName, FileRange, SyncTarget};
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::open::lock;
 use crate::real::host::disk::traffic::LogTraffic;
@@ -80,6 +80,11 @@ impl Impatient {
             }
         })?;
         Ok(Impatient { disk, calls, backlog, traffic: LogTraffic::default() })
+    }
+
+    /// Returns the latest range for which [`Disk::prefetch`] has returned false on this handle.
+    pub fn awaited(&self) -> Option<FileRange> {
+        self.disk.awaited
     }
 
     fn is_idle(&self) -> bool {
@@ -211,6 +216,14 @@ impl Disk for Impatient {
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         let disk = if file.kind == FileKind::Table { &mut self.disk } else { self.settled()? };
         disk.len(file)
+    }
+
+    fn is_cold(&mut self) -> bool {
+        self.disk.is_cold()
+    }
+
+    fn prefetch(&mut self, range: FileRange) -> bool {
+        self.disk.prefetch(range)
     }
 
     fn evict(&mut self, file: FileName) {

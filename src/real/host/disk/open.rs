@@ -11,13 +11,14 @@
 
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSliceMut};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
 
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use crate::disk::DiskError;
 use crate::real::host::descriptors::CAUSES;
@@ -203,6 +204,17 @@ impl OpenFile {
             }
         }
         Ok(read)
+    }
+
+    /// Reads until it would have to wait for the device, and returns the number of bytes read. Returns `None` if the
+    /// file system cannot read in this way, or if the read fails.
+    pub fn read_cached(&self, offset: u64, buffer: &mut [u8]) -> Option<usize> {
+        // The system call gives negative offsets another meaning.
+        i64::try_from(offset).ok()?;
+        match preadv2(&self.file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+            Err(Errno::AGAIN) => Some(0),
+            read => read.ok(),
+        }
     }
 
     /// Asks the kernel to drop the file's clean pages from its cache.

@@ -141,6 +141,7 @@ pub fn draw_machines(draft: &mut Draft, size: &Size) {
         Some(between(span(min), span(min.saturating_mul(log(draws, 1, 10)))))
     });
     draft.set("disk", "slow", |draws| Some(share(log(draws, 0, 500))));
+    draft.set("disk", "cold", |draws| percent(draws, 25).then_some(Value::Boolean(true)));
     draft.set("clocks", "offset", |draws| {
         Some(span(log_span(draws, Duration::ZERO, Duration::from_secs(600))))
     });
