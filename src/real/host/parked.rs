@@ -46,8 +46,8 @@ pub struct Parked {
     loaded: Instant,
     /// The number of forwarded requests that have arrived.
     forwards: u64,
-    /// How many forwarded requests may overtake an input. The node remembers only so many, and takes any older one for
-    /// a duplicate.
+    /// The maximum number of forwarded requests that may overtake a parked input. The node tracks a limited window of
+    /// recent forwards and ignores older ones as duplicates.
     overtakers_max: u64,
 }
 
@@ -175,7 +175,7 @@ impl Parked {
             && matches!(input, Input::Peer { message, .. } if message.for_quorum().is_some())
     }
 
-    /// Returns whether the same frame is waiting already. A coordinator takes an overtaken request for a lost one.
+    /// Returns whether the same frame is waiting already. A coordinator resends requests that are overtaken.
     fn is_resend(&self, input: &Input) -> bool {
         let Input::Peer { from, message } = input else { return false };
         let earlier =
