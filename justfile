@@ -104,7 +104,7 @@ bench-etcd rounds="5" seconds="3":
     cargo build --profile dist --no-default-features --features real --bin kvnode
     KVNODE=target/dist/kvnode cargo bench --features compare --bench against_etcd -- {{rounds}} {{seconds}}
 
-# Measure real processes. The part is `restart`, `steady`, `join`, `repair`, `expire`, `stop` or `stalls`.
+# Measure real processes. The top of benches/lifecycle.py lists the parts.
 bench-lifecycle part *numbers:
     cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/lifecycle.py {{part}} {{numbers}}

@@ -6,6 +6,8 @@
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py reclaim [KEYS]    the latency of clients while the data that a join has moved is removed
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
+    benches/lifecycle.py slots [MB BYTES]  the same with slots of MB megabytes (12 MB stand for 200 GB per node)
+    benches/lifecycle.py grow [KEYS]       the time needed to grow from one node to three while clients are active
     benches/lifecycle.py expire [KEYS]     the time to remove keys that expire together, and the effect on clients
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
@@ -175,6 +177,22 @@ def join(keys=300_000, value_bytes=1000):
             print("while the moved data is removed:", latencies(result(bench(*load, "15s"))))
 
 
+def grow(keys=50_000, value_bytes=10_000):
+    form(1)
+    data = ["--keys", keys, "--value-bytes", value_bytes]
+    result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
+    load = [*data, "--loaded", "--mix", "a", "--rate", 500, "--duration"]
+    for number in 1, 2:
+        time.sleep(5)
+        print("before:", latencies(result(bench(*load, "10s"))))
+        clients = bench(*load, "1h")
+        start(number)
+        seconds = until(is_settled)
+        clients.terminate()
+        print(f"node {number + 1}: {keys * value_bytes / 1e6 / seconds:.0f} MB/s;", latencies(result(clients)),
+              flush=True)
+
+
 def reclaim(keys=50_000, value_bytes=10_000):
     form(3)
     data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
@@ -219,6 +237,35 @@ def repair(keys=1_000_000):
               f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received",
               f"for {least / 1e3:.1f} kB of keys and values;",
               p99(during) if has_clients else "no clients", flush=True)
+
+
+def write(keys, value_bytes):
+    with socket.create_connection(("127.0.0.1", PORT)) as connection:
+        replies = connection.makefile("rb")
+        for first in range(0, len(keys), 200):
+            batch = keys[first:first + 200]
+            connection.sendall("".join(f"SET {key} {os.urandom(value_bytes // 2).hex()}\r\n" for key in batch).encode())
+            assert all(replies.readline() == b"+OK\r\n" for _ in batch)
+
+
+def slots(megabytes=12, value_bytes=10_000, count=16):
+    """Uses hash tags to give `count` slots the size that all slots have in a large store."""
+    os.environ["KVNODE_LIMITS_HINTS_BYTES_MAX"] = "0"
+    form(3)
+    keys = [f"{{{tag}}}{n}" for tag in range(count) for n in range(megabytes * 10**6 // (value_bytes + 50))]
+    write(keys, value_bytes)
+    result(bench("--keys", 1, "--duration", "100ms"))
+    end(2, "terminate")
+    write(keys[::len(keys) // (64 * count)], value_bytes)
+    time.sleep(5)
+    start(2)
+    clients = bench("--keys", 1, "--node", address(1), "--loaded", "--mix", "get", "--rate", 1000, "--duration", "1h")
+    seconds = until(lambda: status(2).get("repair_age_seconds") is not None)
+    clients.terminate()
+    with open(f"/proc/{running[2].pid}/io") as counters:
+        read = int(counters.readline().split()[1]) / (count * megabytes * 10**6)
+    print(f"in sync after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired, data read {read:.1f} times;",
+          f"longest GET {result(clients)['latency_ns']['read']['max'] / 1e6:.0f} ms")
 
 
 def expire(keys=200_000):
@@ -342,7 +389,8 @@ def crowd(seconds=3):
     sys.exit(errors > 0)
 
 
-parts = {part.__name__: part for part in (restart, steady, join, reclaim, repair, expire, stop, stalls, crowd)}
+parts = {part.__name__: part for part in (
+    restart, steady, join, grow, reclaim, repair, slots, expire, stop, stalls, crowd)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

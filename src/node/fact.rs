@@ -429,4 +429,6 @@ facts! {
     OriginAwaited = "origin_awaited",
     /// A batch of background work was postponed until the disk had loaded its data.
     DiskAwaited = "disk_awaited",
+    /// A page of a Merkle leaf was served from an earlier scan of its slot.
+    SlotScanReused = "slot_scan_reused",
 }

@@ -113,8 +113,10 @@ pub struct Foreground {
     is_busy: bool,
     /// Whether a request has timed out since the last call to [`Foreground::suffer`].
     timed_out: bool,
-    /// Whether this node has sent or received a transfer page in this round.
-    has_transferred: bool,
+    /// The number of transfer pages that this node has sent or received in this round.
+    pages: u32,
+    /// The number of consecutive rounds in which [slowing down has not helped](Foreground::is_throttling_futile).
+    futile_rounds: u32,
     /// Whether this node sent or received a transfer page in the previous round.
     had_transferred: bool,
     /// The number of requests in the previous round.
@@ -132,6 +134,11 @@ const ACTIVE: u32 = 8;
 /// The baseline forgets half of its samples in each quiet round in which it has this many. Otherwise, the latencies of
 /// a past burst would count as usual for a long time, and a transfer would not notice the strain that it causes.
 const FORGETS_AT: u32 = 512;
+/// The number of futile rounds after which the baseline follows the latencies even during a transfer. A transfer
+/// reaches its slowest pace within two rounds.
+const RELEARNS_AFTER: u32 = 5;
+/// The minimum number of pages in a futile round. Pauses are capped, so very slow pages could explain any slowdown.
+const PAGES_MIN: u32 = 32;
 
 impl Foreground {
     /// Records a successful request with latency `span`.
@@ -142,7 +149,10 @@ impl Foreground {
         if self.recent >= HALVED_AT {
             (self.recent, self.slow) = (self.recent / 2, self.slow / 2);
         }
-        if !self.is_busy {
+        // A lone node does not time its reads, so they get their own baseline while its first transfer is still slow.
+        let is_borrowed =
+            self.quiet[access as usize].seen < ENOUGH && self.slow_from[access as usize].is_some();
+        if !self.is_busy || is_borrowed && self.pages > 0 || self.futile_rounds >= RELEARNS_AFTER {
             self.quiet[access as usize].note(span);
         }
     }
@@ -161,8 +171,8 @@ impl Foreground {
     /// either client requests are now much slower than in quiet periods, or this is the first page and the node has
     /// clients. The effect on clients takes a while to measure, so a transfer starts slowly if clients are active.
     pub fn note_transfer(&mut self) -> bool {
-        let is_first = !self.has_transferred && !self.had_transferred;
-        (self.is_busy, self.has_transferred) = (true, true);
+        let is_first = self.pages == 0 && !self.had_transferred;
+        (self.is_busy, self.pages) = (true, self.pages.saturating_add(1));
         is_first && self.previous >= ENOUGH || self.is_strained()
     }
 
@@ -191,11 +201,19 @@ impl Foreground {
         self.recent >= ENOUGH && self.slow > self.recent / OUTLIERS
     }
 
+    /// Returns whether more requests are slow than a fully throttled transfer can explain. The baseline is then
+    /// outdated: the load has risen, or a lone node has gained a peer that its requests now wait for.
+    fn is_throttling_futile(&self) -> bool {
+        self.is_strained() && self.slow > self.recent / 4 && self.pages >= PAGES_MIN
+    }
+
     /// Starts a round. `is_busy` must be true if background work is in progress during the round. A request that
     /// takes less than `tolerated` never counts as slow.
     pub fn begin_round(&mut self, is_busy: bool, tolerated: Duration) {
+        self.futile_rounds =
+            if self.is_throttling_futile() { self.futile_rounds.saturating_add(1) } else { 0 };
         (self.previous, self.recent, self.slow) = (self.recent, 0, 0);
-        self.had_transferred = core::mem::take(&mut self.has_transferred);
+        self.had_transferred = core::mem::take(&mut self.pages) > 0;
         self.is_busy = is_busy || self.had_transferred;
         self.served = [self.served[1], 0];
         if !self.is_busy && self.previous > 0 {
@@ -323,5 +341,35 @@ mod tests {
         assert!(latencies.p99().expect("enough samples") > Duration::from_secs(1));
         (0..20_000).for_each(|_| latencies.note(Duration::from_micros(100)));
         assert!(latencies.p99().expect("enough samples") < Duration::from_micros(200));
+    }
+
+    #[test]
+    fn a_slowdown_that_throttling_does_not_cure_becomes_the_baseline() {
+        let strained_rounds = [(90, 100), (20, 100), (90, 4)].map(|(slow, pages)| {
+            let mut foreground = Foreground::default();
+            (0..400).for_each(|_| foreground.note(Access::Read, Duration::from_millis(1)));
+            let rounds = [(); 20].map(|()| {
+                foreground.begin_round(false, Duration::ZERO);
+                (0..pages).for_each(|_| _ = foreground.note_transfer());
+                let millis = (0..100).map(|request| if request < slow { 9 } else { 1 });
+                millis.for_each(|millis| foreground.note(Access::Read, Duration::from_millis(millis)));
+                foreground.is_strained()
+            });
+            rounds.into_iter().filter(|&is_strained| is_strained).count()
+        });
+        assert_eq!(strained_rounds, [6, 20, 20]);
+    }
+
+    #[test]
+    fn a_kind_of_request_without_a_baseline_gets_one_during_a_transfer() {
+        let mut foreground = Foreground::default();
+        (0..100).for_each(|_| foreground.note(Access::Write, Duration::from_millis(1)));
+        let is_strained = [3, 3, 9].map(|millis| {
+            foreground.begin_round(false, Duration::ZERO);
+            foreground.note_transfer();
+            (0..100).for_each(|_| foreground.note(Access::Read, Duration::from_millis(millis)));
+            foreground.is_strained()
+        });
+        assert_eq!(is_strained, [true, false, true]);
     }
 }

@@ -148,6 +148,11 @@ impl<'a> Look<'a> {
         self.at.replica.store.is_counting()
     }
 
+    /// Returns whether the node is reading all its data, because it has no usable saved trees.
+    pub fn is_recomputing_trees(self) -> bool {
+        self.at.replica.store.next_counted().is_some()
+    }
+
     /// Returns how much of the data for the newest layout this node has fetched, as a percentage.
     pub fn fetched_percent(self) -> u8 {
         let standing = self.cluster.view().own_standing();

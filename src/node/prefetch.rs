@@ -13,12 +13,13 @@ use crate::node::context::Context;
 use crate::node::input::{Env, Input};
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
+use crate::node::repair::listings::LeafListings;
 use crate::node::repair::throttle;
 use crate::node::replica::store::Store;
 use crate::node::replica::{keyspace, names, pages, prefetch};
 use crate::node::router::Node;
 use crate::repair::exchange::Exchange;
-use crate::repair::page::{Page, Span};
+use crate::repair::page::Page;
 use crate::repair::refetch::Place;
 use crate::storage::ScanSize;
 
@@ -41,7 +42,7 @@ impl Node {
                 listing(&range.from, range.to, range.max, store, ctx)
             }
             Input::Peer { from, message: Message::Exchange(asked) | Message::Tagged(_, asked) } => {
-                exchange(from.node, asked, store, ctx)
+                exchange(from.node, asked, &self.at.repair.merkle.listings, store, ctx)
             }
             _ => input.key().is_none_or(|asked| key(asked, &mut self.at, ctx)),
         }
@@ -62,30 +63,29 @@ fn listing(from: &Place, to: Slot, max: u16, store: &mut Store, ctx: &mut Contex
     prefetch::range(range, ScanSize { entries: max.into(), bytes: names::READ_MAX }, store, ctx.disk)
 }
 
-fn exchange(from: NodeId, exchange: &Exchange, store: &mut Store, ctx: &mut Context) -> bool {
+fn exchange(
+    from: NodeId,
+    exchange: &Exchange,
+    listings: &LeafListings,
+    store: &mut Store,
+    ctx: &mut Context,
+) -> bool {
     let Some(placement) = ctx.placement else { return true };
     let (shared, limits) = (placement.shared(from, ctx.me()), &ctx.config.limits);
     let page = ScanSize { entries: limits.refetch_entries, bytes: limits.refetch_bytes };
-    // A leaf's keys are scattered over its slot, so listing a leaf reads the whole slot.
+    // A leaf's keys are scattered over its slot, so listing a leaf also reads the other leaves.
     let slots = ScanSize { entries: usize::MAX, ..prefetch::data_size(REPAIR_WEIGHT) };
     match exchange {
         Exchange::Leaves(leaves) => {
             let mut ranges = leaves.iter().map(|&(slot, _)| keyspace::slot_range(slot));
             store.engine.prefetch_scan(&mut ranges, (slots, ScanSize::default()), ctx.disk)
         }
-        Exchange::Keys(Page { span, .. }) | Exchange::More(span) => {
-            let Span { slot, after, .. } = span;
-            let from = keyspace::place(&(*slot, after.clone().unwrap_or_default()));
-            prefetch::range((from, keyspace::slot_range(*slot).1), slots, store, ctx.disk)
-        }
+        Exchange::Keys(Page { span, .. }) | Exchange::More(span) => listings.prefetch(from, span, store, ctx),
         Exchange::Want { keys, .. } => prefetch::keys(keys, REPAIR_WEIGHT, store, ctx),
         Exchange::Refetch { part, .. } => pages::prefetch_page(store, part, &shared, page, ctx.disk),
         Exchange::Transfer { part, wanted, .. } => {
-            let forest = store.current_forest().cloned();
-            let lacking = wanted.clone().lacking(forest.as_ref());
-            let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
-            let is_sent =
-                |slot| slot < wanted.end && lacking.contains(slot) && may_have_keys(slot) && shared(slot);
+            let (_, supplied) = pages::supplied(store, wanted.clone());
+            let is_sent = |slot| slot < wanted.end && supplied(slot) && shared(slot);
             let page = ScanSize { bytes: throttle::page_bytes(from, ctx), ..page };
             pages::prefetch_page(store, part, &is_sent, page, ctx.disk)
         }

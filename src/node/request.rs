@@ -338,7 +338,7 @@ impl fmt::Display for Rejection {
                 f.write_str("this node's copy of the key is damaged; try again, or try another node")
             }
             Rejection::Rebuilding => {
-                f.write_str("this node is still fetching the key's data; try again, or try another node")
+                f.write_str("a replica is still fetching the key's data; try again, or try another node")
             }
             Rejection::Resumed => {
                 f.write_str("this node has just resumed after a suspension; try again, or try another node")

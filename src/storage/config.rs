@@ -25,7 +25,8 @@ chosen_limits! {
     frame_bytes: usize = FRAME_BYTES, 1 to 1 << 20;
     /// The size ratio between a level and the level above it.
     level_fanout: u64 = 10, 2 to 100;
-    /// A table that contains deletes is compacted once this many writes have followed its newest entry.
+    /// A table that contains deletes is compacted once this many writes have followed its newest entry, or as many
+    /// as the store has entries if that is more.
     delete_age: u64 = 1 << 20, 1 to 1u64 << 40;
     /// The maximum number of tables per edit in a manifest snapshot. This limit keeps every frame small enough to
     /// decode.

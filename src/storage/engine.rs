@@ -94,7 +94,7 @@ struct Compaction {
     work: Work,
     /// The job; `None` once it has been handed to the driver.
     job: Option<Job>,
-    inputs: Vec<u64>,
+    inputs: Vec<Arc<TableMeta>>,
     purpose: Purpose,
     /// The output level.
     into: u8,
@@ -171,6 +171,8 @@ pub struct Engine {
     /// The file number at which the rotation of scrubs starts over. Without this limit, a busy store would only ever
     /// scrub its new tables.
     scrubs_until: u64,
+    /// The number of tables that the latest call to [`Engine::scrub`] has yet to scrub.
+    scrubs_left: usize,
     /// The number of calls to [`Engine::scrub`] for which the active log has held writes.
     log_age: u32,
     /// The file number of the last table in which a scrub found a flaw that a compaction can fix by rewriting it.
@@ -244,6 +246,7 @@ impl Engine {
             unscrubbed: Vec::new(),
             scrubbed,
             scrubs_until: next_file,
+            scrubs_left: 0,
             log_age: 0,
             flawed: None,
             damaged,

@@ -5,12 +5,12 @@
 //! the memtable and then moves every older table to the last level.
 
 use crate::storage::compaction::pick::Choice;
-use crate::storage::levels::Levels;
+use crate::storage::levels::{LAST_LEVEL, Levels};
 
 #[derive(Clone, Debug, Hash)]
 pub struct Reclaim {
-    /// The bytes that deletes have made obsolete since level 0 was last compacted. A busy store compacts level 0 so
-    /// often that it rarely needs a reclamation.
+    /// The estimated bytes that deletes have made obsolete. A busy store rewrites its last level so often that it
+    /// rarely needs a reclamation.
     pub obsolete: u64,
     /// Whether the store is short of space, and a reclamation might free some.
     pub is_owed: bool,
@@ -35,16 +35,41 @@ impl Reclaim {
         }
     }
 
-    pub fn note_compaction(&mut self, choice: &Choice) {
+    pub fn note_compaction(&mut self, choice: &Choice, levels: &Levels) {
         // The deletes that arrive during a reclamation count towards the next one.
         let is_own = choice.upper.iter().any(|table| Some(table.newest) <= self.until);
-        if choice.from == 0 && !is_own {
-            self.obsolete = 0;
+        if choice.into == LAST_LEVEL && !is_own {
+            let all = levels.bytes(LAST_LEVEL);
+            let kept = choice.lower.iter().fold(all, |kept, table| kept.saturating_sub(table.size()));
+            self.obsolete = (u128::from(self.obsolete) * u128::from(kept) / u128::from(all.max(1))) as u64;
         }
     }
 
     /// Ends the reclamation because the disk is full. Each further attempt would make the engine reject writes.
     pub fn give_up(&mut self) {
         self.until = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::storage::levels::tests::{levels, table};
+
+    #[test]
+    fn a_compaction_frees_only_the_share_of_the_last_level_that_it_rewrites() {
+        let levels = levels(&[(5, table(3, "a", "b")), (6, table(1, "a", "b")), (6, table(2, "c", "d"))]);
+        let left = [(5, 1), (6, 1), (6, 2)].map(|(into, tables)| {
+            let mut reclaim = Reclaim { obsolete: 100, ..Reclaim::new(&levels) };
+            let lower = levels.level(into)[..tables].to_vec();
+            reclaim.note_compaction(
+                &Choice { upper: Vec::new(), lower, from: 0, into, is_last: false },
+                &levels,
+            );
+            reclaim.obsolete
+        });
+        assert_eq!(left, [100, 50, 0]);
     }
 }

@@ -97,7 +97,7 @@ fn attempt_or_undo(config: &Config, kept: &[&[u8]], disk: &mut dyn Disk) -> Resu
     if matches!(result, Err(OpenError::Disk(DiskError::Full))) {
         let current = manifest::read_current(disk)?.map(|it| FileName::new(FileKind::Manifest, it.manifest));
         if current.is_none_or(|manifest| before.contains(&manifest)) {
-            for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
+            for file in disk.list()?.into_iter().filter(|file| before.binary_search(file).is_err()) {
                 disk.remove(file)?;
             }
         }

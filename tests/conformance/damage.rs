@@ -493,3 +493,16 @@ fn a_quiet_store_does_not_keep_its_log_for_ever() {
     }
     assert!(!store.disk.list().expect("the disk works").contains(&log));
 }
+
+#[test]
+fn a_store_with_more_tables_than_a_week_has_minutes_scrubs_several_at_a_time() {
+    let config = kvsim::storage::Config { table_bytes: 1, block_bytes: 1, ..small() };
+    let (mut store, mut batch) =
+        (Store::must_open(config, SimDisk::new()), kvsim::storage::IngestBatch::default());
+    (0..10_100u16).for_each(|key| batch.put(&key.to_be_bytes(), Some(b"value")));
+    assert!(store.engine.ingest(&batch, std::iter::empty()));
+    store.pump().expect("the disk works");
+    store.engine.scrub();
+    let scrubs = std::iter::from_fn(|| store.engine.poll_job().map(|(id, job)| store.run(id, job))).count();
+    assert_eq!((store.files(FileKind::Table), scrubs), (10_100, 2));
+}

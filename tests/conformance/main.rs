@@ -1,6 +1,7 @@
 //! Tests for the disk contract and the storage engine. Some tests run on both the simulated disk and the real one.
 //! Crash, torn-write and bit-flip tests run on the simulated disk and check the result against a model.
 
+mod amplification;
 mod closed;
 mod contract;
 mod crash;

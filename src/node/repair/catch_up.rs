@@ -35,6 +35,10 @@ struct Postponed {
     peer: NodeId,
     roots: Vec<(Slot, u64)>,
     batch: Batch,
+    /// The number of leaves in the batch that have further pages. The next batch waits for them.
+    unfinished: usize,
+    /// The invitation that is waiting for those pages: its slot, and whether the peer was strained.
+    invitation: Option<(Slot, bool)>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -51,7 +55,23 @@ impl CatchUp {
 
     /// Saves a peer's `roots` after this node has sent the peer a batch ending with slot `last`.
     pub fn postpone(&mut self, peer: NodeId, last: Slot, roots: Vec<(Slot, u64)>, now: Instant) {
-        self.postponed = Some(Postponed { peer, roots, batch: Batch::Sent { last, at: now } });
+        let batch = Batch::Sent { last, at: now };
+        self.postponed = Some(Postponed { peer, roots, batch, unfinished: 0, invitation: None });
+    }
+
+    /// Records that this node has compared a page of keys from a peer, and where in its leaf the page was.
+    pub fn note_page(
+        &mut self,
+        from: NodeId,
+        (is_first, is_last): (bool, bool),
+        replica: &Replica,
+        ctx: &mut Context,
+    ) {
+        let Some(postponed) = self.postponed.as_mut().filter(|it| it.peer == from) else { return };
+        postponed.unfinished = (postponed.unfinished + usize::from(is_first)).saturating_sub(is_last.into());
+        if let Some((slot, is_strained)) = postponed.invitation.take() {
+            self.proceed(from, slot, is_strained, replica, ctx);
+        }
     }
 
     /// Handles a peer's invitation to continue after the batch ending with `slot`.
@@ -66,6 +86,10 @@ impl CatchUp {
         let Some(postponed) = self.postponed.as_mut().filter(|it| it.peer == from) else { return };
         let Batch::Sent { last, at } = postponed.batch else { return };
         if last != slot || !may_hurry(replica, ctx) {
+            return;
+        }
+        if postponed.unfinished > 0 {
+            postponed.invitation = Some((slot, is_strained));
             return;
         }
         let now = ctx.now.mono;
@@ -152,5 +176,22 @@ mod tests {
         // The delay is seven times the batch's duration, and this batch has taken two turns.
         let sent: Vec<usize> = (0..16).map(|_| batches(&mut catch_up, 9)).collect();
         assert_eq!(sent, [[0; 14].as_slice(), &[1, 0]].concat());
+    }
+
+    #[test]
+    fn the_next_batch_waits_for_the_last_page_of_every_leaf() {
+        let (mut bench, mut catch_up) = (Bench::new(3), CatchUp::default());
+        catch_up.postpone(PEER, Slot(9), [(Slot(0), 1)].into(), bench.now.mono);
+        bench.act(|replica, ctx| {
+            for is_last in [false, true, false] {
+                catch_up.note_page(PEER, (true, is_last), replica, ctx);
+            }
+            catch_up.proceed(PEER, Slot(9), false, replica, ctx);
+        });
+        let sent = [true, false, true].map(|is_last| {
+            bench.act(|replica, ctx| catch_up.note_page(PEER, (false, is_last), replica, ctx));
+            bench.sent().len()
+        });
+        assert_eq!(sent, [0, 0, 1]);
     }
 }

@@ -9,8 +9,8 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::repair::deliveries::Deliveries;
-use crate::node::repair::large_slots::LargeSlots;
-use crate::node::replica::{Replica, pages};
+use crate::node::repair::listings::LeafListings;
+use crate::node::replica::Replica;
 use crate::repair::compare;
 use crate::repair::exchange::{self, Exchange};
 use crate::repair::page::{Listing, Page, Span};
@@ -27,7 +27,7 @@ pub struct MerkleRepair {
     /// had to wait for all replicas first, one replica that stayed down after a power cut would keep the others out of
     /// service.
     tail_compared: Option<SortedSet<NodeId>>,
-    large: LargeSlots,
+    pub listings: LeafListings,
     pub deliveries: Deliveries,
 }
 
@@ -35,7 +35,7 @@ impl MerkleRepair {
     pub fn new(is_tail_uncertain: bool) -> MerkleRepair {
         MerkleRepair {
             tail_compared: is_tail_uncertain.then(SortedSet::new),
-            large: LargeSlots::default(),
+            listings: LeafListings::default(),
             deliveries: Deliveries::default(),
         }
     }
@@ -55,12 +55,8 @@ impl MerkleRepair {
 
     /// Sends a peer the keys in those leaves of one slot whose hashes differ between the two nodes.
     pub fn list(&mut self, to: NodeId, mut spans: Vec<Span>, replica: &mut Replica, ctx: &mut Context) {
-        spans.retain(|span| span.after.is_some() || self.large.admits(span.slot, ctx.now.mono, ctx.rng));
-        let listings = self.read(&spans, replica, ctx);
-        // Each further page of a listing is another scan.
-        if spans.first().is_some_and(|span| self.large.contains(span.slot)) {
-            spans.truncate(1);
-        }
+        spans.retain(|span| self.listings.admits(span, ctx.now.mono));
+        let listings = self.read(to, &spans, replica, ctx);
         for (span, listing) in spans.into_iter().zip(listings) {
             ctx.fact(Fact::ExchangeDiffered);
             ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));
@@ -68,27 +64,38 @@ impl MerkleRepair {
     }
 
     /// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this
-    /// node lacks. Returns the number of these repairs.
-    pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) -> usize {
-        let Some(mine) = self.read(core::slice::from_ref(&page.span), replica, ctx).pop() else { return 0 };
+    /// node lacks. Returns the number of these repairs, and whether the leaf is finished.
+    pub fn compare(
+        &mut self,
+        with: NodeId,
+        page: Page,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> (usize, bool) {
+        let Some(mine) = self.read(with, core::slice::from_ref(&page.span), replica, ctx).pop() else {
+            return (0, true);
+        };
+        let is_last = page.listing.end && mine.end;
         let difference = compare::compare(page, mine);
         let repairs = difference.repairs();
         self.deliveries.add(with, difference.send, replica, ctx);
         difference.messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
-        repairs
+        (repairs, is_last)
     }
 
     /// Lists the keys of leaves in one slot. If the slot cannot be read, returns no listings rather than empty ones, so
     /// that the peer does not treat the keys as missing.
-    fn read(&mut self, spans: &[Span], replica: &mut Replica, ctx: &mut Context) -> Vec<Listing> {
-        let Some(first) = spans.first() else { return Vec::new() };
-        let listed = pages::list(&mut replica.store, spans, ctx.config.limits.exchange_keys, ctx.disk);
-        let Ok((listings, scanned)) = listed else {
+    fn read(
+        &mut self,
+        peer: NodeId,
+        spans: &[Span],
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Vec<Listing> {
+        let Ok(listings) = self.listings.read(peer, spans, &mut replica.store, ctx) else {
             ctx.fact(Fact::DamageRefused);
             return Vec::new();
         };
-        let is_whole_slot = first.after.is_none() && listings.iter().any(|listing| listing.end);
-        self.large.note_scan(first.slot, scanned, is_whole_slot, ctx.now.mono);
         ctx.out.facts.extend(listings.iter().filter(|listing| !listing.end).map(|_| Fact::LeafContinued));
         listings
     }

@@ -24,10 +24,11 @@ pub mod catch_up;
 pub mod comparison;
 pub mod damage_age;
 pub mod deliveries;
-pub mod large_slots;
+pub mod forecast;
 pub mod late_frames;
 pub mod leavers;
 pub mod left_out;
+pub mod listings;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
@@ -131,6 +132,7 @@ impl Repair {
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
         self.merkle.deliveries.round(ctx);
+        self.merkle.listings.round(ctx.now.mono);
         self.sent_pages.round(ctx);
         self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
@@ -245,7 +247,10 @@ impl Repair {
         match action {
             Action::List(spans) => self.merkle.list(from, spans, replica, ctx),
             Action::Compare(page) => {
-                self.catch_up.sizes.note_repairs(from, self.merkle.compare(from, page, replica, ctx));
+                let is_first = page.span.after.is_none();
+                let (repairs, is_last) = self.merkle.compare(from, page, replica, ctx);
+                self.catch_up.sizes.note_repairs(from, repairs);
+                self.catch_up.note_page(from, (is_first, is_last), replica, ctx);
             }
             Action::Send { keys, .. } => self.merkle.deliveries.add(from, keys, replica, ctx),
             Action::Gather(part) => {
@@ -323,11 +328,9 @@ impl Repair {
         let bytes = self.sent_pages.room(to, &part, ctx)?.min(throttle::page_bytes(to, ctx));
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
-        let forest = replica.store.current_forest().cloned();
-        let (asked, lacking) = (wanted.slots().clone(), wanted.lacking(forest.as_ref()));
-        // A search for the keys of an empty slot would read the data around it.
-        let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
-        let is_sent = |slot| lacking.contains(slot) && may_have_keys(slot) && shared(slot);
+        let asked = wanted.slots().clone();
+        let (lacking, supplied) = pages::supplied(&replica.store, wanted);
+        let is_sent = |slot| supplied(slot) && shared(slot);
         let mut content = self.gather(described, bytes, &is_sent, replica, ctx)?;
         // An incomplete slot under the floor lacks only newer writes, and this node may have the slot's last floor.
         let mut floor = swept::claim(&content, asked.clone(), &lacking, &replica.store.floor);

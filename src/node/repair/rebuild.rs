@@ -115,8 +115,11 @@ impl Rebuild {
     /// Requests the next page from each replica that has not sent all its data yet. Called in every gossip round,
     /// because requests and replies may be lost.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        // Without its Merkle trees, the node would fetch data that it already has.
-        let Some(placement) = ctx.placement.filter(|_| !replica.store.is_counting()) else { return };
+        let Some(placement) = ctx.placement else { return };
+        // Without its Merkle trees, the node would fetch data that it already has. A lone node has nothing to fetch.
+        if replica.store.is_counting() && placement.partners(ctx.me()).next().is_some() {
+            return;
+        }
         let why = match ctx.identity.loss() {
             Some(_) => Why::DiskLost,
             None if replica.is_whole(ctx) => return self.task = None,
@@ -535,5 +538,21 @@ mod tests {
         let (mut bench, mut rebuild, _) = begin(3);
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
         assert!(!bench.out.facts.contains(&Fact::TransferSlowed));
+    }
+
+    #[test]
+    fn only_a_lone_node_starts_its_rebuild_without_its_trees() {
+        let has_begun = [1, 2].map(|nodes| {
+            let (mut bench, mut rebuild) = (Bench::new(nodes), Rebuild::default());
+            bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
+            bench.act(|replica, ctx| {
+                assert!(replica.merge(&"key".into(), &written("value"), ctx).is_ok());
+                while replica.store.keep_trees() {}
+                replica.store.discard_trees(0, ctx.disk).expect("the disk works");
+                rebuild.round(replica, ctx);
+            });
+            rebuild.has_begun
+        });
+        assert_eq!(has_begun, [true, false]);
     }
 }

@@ -16,6 +16,7 @@ use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::Replica;
+use crate::node::replica::store::COUNT_OVERRUN;
 use crate::node::replica::{keyspace, prefetch};
 use crate::node::timer::Timer;
 use crate::storage::Suspect;
@@ -60,10 +61,9 @@ impl Recount {
 
     /// Loads or computes the next batch of trees after a restart.
     pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        if let Some(slot) = replica.store.next_counted() {
-            let rest = (keyspace::slot_range(slot).0, keyspace::data_range().1);
-            // A batch runs on to the end of its last slot.
-            let size = prefetch::data_size(2 * ctx.config.limits.counted_at_once);
+        if let Some(place) = replica.store.next_counted() {
+            let rest = (keyspace::place(place), keyspace::data_range().1);
+            let size = prefetch::data_size(COUNT_OVERRUN * ctx.config.limits.counted_at_once);
             if !prefetch::range(rest, size, &mut replica.store, ctx.disk) {
                 return cleanup::wait_for_disk(Timer::Count, ctx);
             }
@@ -124,5 +124,30 @@ mod tests {
         bench.act(|replica, ctx| recount.round(replica, ctx));
         assert_eq!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
         assert!(recount.slots.is_empty() && recount.left_out.is_empty());
+    }
+
+    #[test]
+    fn a_large_slot_is_counted_in_steps_while_its_keys_change() {
+        let (mut bench, slot) = (Bench::new(3), slot_of(b"tag"));
+        let key = |number: u8| [b"{tag}", &[number][..]].concat().into();
+        bench.act(|replica, ctx| {
+            (0..100).for_each(|number| assert!(replica.merge(&key(number), &written("value"), ctx).is_ok()));
+            let (store, mut steps) = (&mut replica.store, 0);
+            while store.keep_trees() {}
+            store.discard_trees(1, ctx.disk).expect("the disk works");
+            while let Some((_, next)) = store.next_counted().cloned() {
+                for key in [key(steps), next, key(99 - steps)] {
+                    store.remove(&key, ctx.disk).expect("the disk works");
+                }
+                if steps == 3 {
+                    store.recount((slot, slot), 1, ctx.disk).expect("the disk works");
+                }
+                store.count(1, ctx.disk).expect("the disk works");
+                steps += 1;
+            }
+            let counted = store.forest.leaves(slot);
+            store.recount((slot, slot), 1, ctx.disk).expect("the disk works");
+            assert!(steps > 9 && counted == store.forest.leaves(slot), "{steps}");
+        });
     }
 }

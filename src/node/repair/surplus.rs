@@ -7,7 +7,7 @@
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
 use crate::node::cleanup;
@@ -21,6 +21,10 @@ use crate::repair::refetch::{Part, Place};
 use crate::ring::placement::Placement;
 use crate::storage::OnDamage;
 
+/// The removal takes this many times longer than other cleanups to reach full speed, because clients do not add to the
+/// surplus. It must not stay slow, because all sweeps wait for it.
+const PATIENCE: u64 = 16;
+
 /// A function that stores a key's siblings as a hint for the given node, and returns whether it succeeded.
 pub type HandOver<'a> = dyn FnMut(NodeId, &Bytes, &Siblings, &mut Replica, &mut Context) -> bool + 'a;
 
@@ -32,6 +36,8 @@ pub struct SurplusRemoval {
     /// The key that has become a hint but could not be removed. A large hint can itself fill the memtable, so storing
     /// it again before each attempt could block the removal for ever.
     hinted: Option<Bytes>,
+    /// The time of the first step since the latest layout change.
+    began: Option<Instant>,
 }
 
 impl SurplusRemoval {
@@ -44,6 +50,7 @@ impl SurplusRemoval {
         ctx: &mut Context,
     ) -> bool {
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
+            self.began = None;
             return false;
         };
         // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it can
@@ -73,7 +80,7 @@ impl SurplusRemoval {
                 {
                     return false;
                 }
-                self.next = Place::default();
+                (self.next, self.began) = (Place::default(), None);
                 return true;
             };
             if slot > self.next.0 {
@@ -101,7 +108,8 @@ impl SurplusRemoval {
                 self.next = (Slot(slot.0 + 1), Bytes::default());
             }
         }
-        resume(is_loading && replica.store.appended() == start, replica, ctx);
+        let age = ctx.now.mono.since(*self.began.get_or_insert(ctx.now.mono));
+        resume(is_loading && replica.store.appended() == start, age, replica, ctx);
         false
     }
 
@@ -139,12 +147,17 @@ impl SurplusRemoval {
 }
 
 /// Schedules the next step. A step that has removed anything takes its full pause, even if the disk has cut it short.
-fn resume(has_only_waited: bool, replica: &Replica, ctx: &mut Context) {
+fn resume(has_only_waited: bool, age: Duration, replica: &Replica, ctx: &mut Context) {
     if has_only_waited {
         return cleanup::wait_for_disk(Timer::Surplus, ctx);
     }
-    // Clients do not add to the surplus, so its removal never needs to hurry.
-    cleanup::resume_later(Timer::Surplus, Duration::ZERO, ctx.config.limits.surplus_removed, replica, ctx);
+    cleanup::resume_later(
+        Timer::Surplus,
+        age.divided(PATIENCE),
+        ctx.config.limits.surplus_removed,
+        replica,
+        ctx,
+    );
 }
 
 #[cfg(test)]
@@ -241,5 +254,24 @@ mod tests {
             assert!((0..3).all(|_| !removal.round(Surplus::Unknown, &mut hand_over, replica, ctx)));
         });
         assert_eq!(handed, 1);
+    }
+
+    #[test]
+    fn a_long_removal_stops_yielding_to_clients() {
+        let (mut bench, mut removal) = (Bench::new(9), SurplusRemoval::default());
+        let foreign = bench.key(false);
+        for number in 0..=u8::MAX {
+            let key: Bytes = [b"{", &foreign[..], b"}", &[number]].concat().into();
+            assert!(bench.act(|replica, ctx| replica.merge(&key, &written("value"), ctx)).is_ok());
+            bench.act(|_, ctx| ctx.clients.note_served());
+        }
+        let is_prompt = [0, 60, 1_000].map(|seconds| {
+            bench.pass(Duration::from_secs(seconds));
+            bench.act(|replica, ctx| removal.round(Surplus::Known, &mut |_, _, _, _, _| false, replica, ctx));
+            bench.pass(Duration::from_millis(1));
+            core::iter::from_fn(|| bench.shared.timers.pop_due(bench.now.mono, false))
+                .any(|it| it == Timer::Surplus)
+        });
+        assert_eq!(is_prompt, [false, false, true]);
     }
 }

@@ -152,22 +152,29 @@ fn above(series: u32, siblings: &Siblings) -> Siblings {
     left
 }
 
-/// The pages of a table repair that have come with a claim, each with its range and its keys.
+/// The pages of a table repair that have come with a claim, each with its range and its keys. A repair can have
+/// thousands of pages, so they are kept in ascending runs, about one per source.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Absences(Vec<(Part, PageFloor, SortedSet<Bytes>)>);
+pub struct Absences(Vec<Vec<(Part, PageFloor, SortedSet<Bytes>)>>);
 
 impl Absences {
     pub fn note(&mut self, page: &Content, floor: PageFloor) {
         if !floor.runs().is_empty() {
-            self.0.push((page.covered(), floor, page.entries.iter().map(|(key, _)| key.clone()).collect()));
+            let new = (page.covered(), floor, page.entries.iter().map(|(key, _)| key.clone()).collect());
+            match self.0.iter_mut().find(|run| run.last().is_some_and(|last| last.0.to <= new.0.from)) {
+                Some(run) => run.push(new),
+                None => self.0.push([new].into()),
+            }
         }
     }
 
     /// Returns `found` without the writes that a page proves to be deleted, or `None` if it has no such writes.
     pub fn screen(&self, key: &Bytes, found: &Siblings) -> Option<Siblings> {
         let slot = slot_of(key);
-        let proofs = self.0.iter().filter(|(part, floor, keys)| {
-            part.touches(slot) && floor.proves_absence(slot) && !keys.contains(key) && part.contains(key)
+        let place = (slot, key.clone());
+        let pages = self.0.iter().filter_map(|run| run.get(run.partition_point(|page| page.0.to <= place)));
+        let proofs = pages.filter(|(part, floor, keys)| {
+            floor.proves_absence(slot) && !keys.contains(key) && part.contains(key)
         });
         let series = proofs.map(|(_, floor, _)| floor.series).max()?;
         found.has_data_before(series).then(|| above(series, found))

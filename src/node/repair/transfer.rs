@@ -28,6 +28,7 @@ use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::message::Message;
+use crate::node::repair::forecast::{Forecast, WHOLE};
 use crate::node::repair::tag;
 use crate::node::repair::throttle::{Throttle, page_bytes_max};
 use crate::node::replica::ingest::Ingestion;
@@ -39,8 +40,8 @@ use crate::repair::wanted::Wanted;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 
-/// The copy pass's share of the reported progress, as a percentage.
-const COPY_PERCENT: u64 = 95;
+/// The copy pass's share of the reported progress.
+const COPY_SHARE: u64 = WHOLE / 100 * 95;
 /// The number of consecutive slots that the copy pass tries to fetch from the same source. A source can skip a long
 /// stretch of unwanted slots but has to read through a short one.
 const STRETCH: u16 = 256;
@@ -57,6 +58,9 @@ const INGESTS_FROM: u64 = 16;
 pub const ENTRY_OVERHEAD: usize = 64;
 /// The longest wait for a page that is known to be slow, as a multiple of `suspect_after`.
 const PATIENCE_MAX: u64 = 8;
+/// The copy pass waits for silent sources for the time that it has run, divided by this number.
+const GRACE_SHARE: u64 = 8;
+const GRACE_MAX: Duration = Duration::from_secs(300);
 /// The longest time for which a request holds up those to other sources, in case its source is distant or silent.
 const TURN_MAX: Duration = Duration::from_millis(2);
 /// How long the estimate of the remaining time stays valid if no page arrives.
@@ -74,6 +78,7 @@ pub struct Transfer {
     /// Whether the next requests are waiting for an ingestion.
     pub is_held_back: bool,
     pub throttle: Throttle,
+    forecast: Forecast,
     began: Instant,
     /// The arrival time of the last page.
     advanced: Instant,
@@ -224,6 +229,7 @@ impl Transfer {
             borders: Vec::new(),
             is_held_back: false,
             throttle: Throttle::default(),
+            forecast: Forecast::new(ctx.now.mono),
             began: ctx.now.mono,
             advanced: ctx.now.mono,
             bytes: 0,
@@ -287,14 +293,25 @@ impl Transfer {
         self.comparison.refetch.give_up(node);
     }
 
+    /// Returns whether the copy pass has finished or stalled. The comparison would fetch the rest from every source and
+    /// write it to the log, so a long copy waits out a restart or a brief partition.
+    fn is_copy_over(&self, ctx: &Context) -> bool {
+        let mut open = self.copy.iter().flat_map(|copy| copy.refetch.open());
+        let grace = self.advanced.since(self.began).divided(GRACE_SHARE).min(GRACE_MAX);
+        let is_long = grace > ctx.config.suspect_after;
+        ctx.now.mono.since(self.advanced) > grace.max(ctx.config.suspect_after)
+            || !open.any(|node| is_long || ctx.usable(node))
+    }
+
     /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
     pub fn ask(&mut self, held: Option<&Forest>, ingestion: &Ingestion, ctx: &mut Context) {
         let now = ctx.now.mono;
         if self.is_held_back {
             self.advanced = now;
         }
-        let is_stalled = now.since(self.advanced) > ctx.config.suspect_after;
-        self.copy.take_if(|copy| is_stalled || !copy.refetch.open().any(|node| ctx.usable(node)));
+        if self.is_copy_over(ctx) {
+            self.copy = None;
+        }
         // The comparison must wait, or it would refetch the keys that have not reached the trees yet.
         self.is_held_back = ingestion.collected() >= ctx.config.limits.ingested_bytes
             || self.copy.is_none() && ingestion.is_pending();
@@ -355,15 +372,20 @@ impl Transfer {
         if source.due > now {
             ctx.timers.set(source.due, Timer::Transfer);
         }
+        self.forecast.note(self.done(), now);
         Some(entries)
     }
 
+    /// Returns the progress, out of [`WHOLE`].
+    fn done(&self) -> u64 {
+        let copied = self.copy.as_ref().map_or(COPY_SHARE, |copy| copy.share_of(COPY_SHARE));
+        copied + self.comparison.share_of(WHOLE - COPY_SHARE)
+    }
+
     pub fn progress(&self, now: Instant) -> TransferProgress {
-        let copied = self.copy.as_ref().map_or(COPY_PERCENT, |copy| copy.share_of(COPY_PERCENT));
-        let percent = copied + self.comparison.share_of(100 - COPY_PERCENT);
-        let left = (now.since(self.began).as_millis() * (100 - percent)).checked_div(percent);
-        let left = left.filter(|_| now.since(self.advanced) < ESTIMATE_LASTS);
-        TransferProgress { percent: percent as u8, seconds_left: left.map(|left| left.div_ceil(1000) as u32) }
+        let (done, is_moving) = (self.done(), now.since(self.advanced) < ESTIMATE_LASTS);
+        let seconds_left = self.forecast.seconds_left(done, now).filter(|_| is_moving);
+        TransferProgress { percent: (done * 100 / WHOLE) as u8, seconds_left }
     }
 
     /// Returns the rate at which keys and values have arrived, in bytes per second; `None` if there is too little data
@@ -437,5 +459,19 @@ mod tests {
             });
             assert_eq!(pauses, [Duration::ZERO, ctx.config.gossip_every.divided(4)]);
         });
+    }
+
+    #[test]
+    fn a_long_copy_waits_longer_for_its_sources() {
+        let is_over = [(10, 4), (10, 6), (800, 99), (800, 101), (80_000, 301)].map(|(ran, silent)| {
+            Bench::new(3).act(|_, ctx| {
+                let mut transfer =
+                    Transfer::new(|_| true, ctx.placement.expect("the cluster has formed"), ctx);
+                transfer.advanced = transfer.began + Duration::from_secs(ran);
+                ctx.now.mono = transfer.advanced + Duration::from_secs(silent);
+                transfer.is_copy_over(ctx)
+            })
+        });
+        assert_eq!(is_over, [false, true, false, true, true]);
     }
 }

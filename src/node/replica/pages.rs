@@ -1,5 +1,4 @@
-//! Pages of stored data for other replicas. A page for a Merkle leaf holds keys and fingerprints; a page for a refetch
-//! holds whole sibling sets.
+//! Pages of stored data for other replicas.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,15 +6,13 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
-use crate::causal::siblings::SiblingsRef;
 use crate::disk::Disk;
 use crate::node::limits::Limits;
-use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::store::{Store, StoreError, weight};
 use crate::node::replica::{keyspace, prefetch};
-use crate::repair::merkle::leaf_of;
-use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part};
+use crate::repair::wanted::Wanted;
+use crate::ring::slots::SlotSet;
 use crate::storage::{OnDamage, ReadError, ScanSize};
 
 /// The [`weight`] of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
@@ -23,38 +20,14 @@ const JUMP_AFTER: usize = 16;
 /// The maximum number of seeks per page. Each seek searches every table level again.
 const JUMPS_MAX: usize = 32;
 
-/// Lists up to `max` keys from each of the `spans` in key order, each with the fingerprint of its siblings. The spans
-/// must differ only in their leaves, so that one scan serves them all. Also returns the [`weight`] that was scanned.
-pub fn list(
-    store: &mut Store,
-    spans: &[Span],
-    max: usize,
-    disk: &mut dyn Disk,
-) -> Result<(Vec<Listing>, usize), ReadError> {
-    let Some(first) = spans.first() else { return Ok((Vec::new(), 0)) };
-    let (mut from, to) = keyspace::slot_range(first.slot);
-    if let Some(after) = &first.after {
-        from.extend_from_slice(after);
-        from.push(0);
-    }
-    let (mut listings, mut scanned) =
-        (alloc::vec![Listing { entries: Vec::new(), end: true }; spans.len()], 0);
-    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
-        scanned += weight(value.len());
-        let Some((_, key)) = keyspace::parse_data_key(engine_key) else { return true };
-        let leaf = leaf_of(key);
-        let Some(at) = spans.iter().position(|span| span.leaf == leaf && span.contains(key)) else {
-            return true;
-        };
-        let Ok(siblings) = keyspace::decode_value::<SiblingsRef>(value) else { return true };
-        let listing = &mut listings[at];
-        listing.end = listing.entries.len() < max;
-        if listing.end {
-            listing.entries.extend(fingerprint(&siblings).map(|digest| (Bytes::new(key), digest)));
-        }
-        listings.iter().any(|listing| listing.end)
-    })?;
-    Ok((listings, scanned))
+/// Returns the `wanted` slots that differ from this node's, and a function that selects those worth reading. A search
+/// for the keys of an empty slot would read the data around it.
+pub fn supplied(store: &Store, wanted: Wanted) -> (SlotSet, impl Fn(Slot) -> bool + use<>) {
+    let forest = store.current_forest().cloned();
+    let lacking = wanted.lacking(forest.as_ref());
+    (lacking.clone(), move |slot| {
+        lacking.contains(slot) && forest.as_ref().is_none_or(|forest| forest.has_keys(slot))
+    })
 }
 
 /// Returns the keys in `part`, and deducts their [`weight`] from `budget` until it is used up.

@@ -25,6 +25,7 @@ use crate::node::replica::queue::in_log_order;
 use crate::node::replica::saved_trees::SavedTrees;
 use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
+use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 
@@ -36,6 +37,8 @@ pub const ENTRY_BYTES: usize = 4 << 10;
 
 /// The number of bytes of saved trees that take about as long to load as one entry takes to count.
 const LOADED_AS_ONE: u64 = 32;
+/// [`Store::count`] exceeds its limit by up to this factor in order to finish a slot.
+pub const COUNT_OVERRUN: usize = 8;
 
 /// The sibling sets on this node's disk, by key.
 #[derive(Clone, Debug, Hash)]
@@ -44,8 +47,8 @@ pub struct Store {
     pub(in crate::node) forest: Forest,
     pub(in crate::node) saved: SavedTrees,
     pub(in crate::node) ingestion: Ingestion,
-    /// The first slot whose tree has not been computed since startup, if any.
-    uncounted: Option<Slot>,
+    /// The place from which the trees have not been computed since startup, if any.
+    uncounted: Option<Place>,
     /// Whether some trees have to be recomputed because of damage.
     pub(in crate::node) awaits_recount: bool,
     /// A lower bound on the times in the expiry index. Without it, every scan of the index would have to skip all the
@@ -184,7 +187,7 @@ impl Store {
             return Ok(());
         }
         self.saved.keep(None, &mut self.engine);
-        (self.forest, self.uncounted) = (Forest::default(), Some(Slot(0)));
+        (self.forest, self.uncounted) = (Forest::default(), Some(Place::default()));
         self.count(max, disk)
     }
 
@@ -199,16 +202,19 @@ impl Store {
         ) {
             self.uncounted = None;
         }
-        if let Some(first) = self.uncounted.filter(|_| !self.saved.is_loading()) {
-            self.uncounted = self.recount((first, Slot(SLOTS - 1)), max, disk)?;
+        if let Some(first) = self.next_counted().cloned() {
+            // After an error, the slot starts over, because its tree may already include some of the keys.
+            self.uncounted = Some((first.0, Bytes::default()));
+            let limits = (max, max.max(1).saturating_mul(COUNT_OVERRUN));
+            self.uncounted = self.compute_trees((&first, Slot(SLOTS - 1)), limits, disk)?;
             self.awaits_recount |= self.engine.is_damaged();
         }
         Ok(())
     }
 
-    /// Returns the slot that the next call to [`Store::count`] scans first, unless that call loads saved trees.
-    pub fn next_counted(&self) -> Option<Slot> {
-        self.uncounted.filter(|_| !self.saved.is_loading())
+    /// Returns the place that the next call to [`Store::count`] scans first, unless that call loads saved trees.
+    pub fn next_counted(&self) -> Option<&Place> {
+        self.uncounted.as_ref().filter(|_| !self.saved.is_loading())
     }
 
     /// Returns whether any trees have yet to be loaded or computed. Until all trees are ready, the forest does not
@@ -255,7 +261,7 @@ impl Store {
             forest,
             saved: SavedTrees::default(),
             ingestion: Ingestion::default(),
-            uncounted: Some(Slot(0)),
+            uncounted: Some(Place::default()),
             awaits_recount: false,
             expires_from: WallTime(0),
             is_all_swept: false,
@@ -470,8 +476,12 @@ impl Store {
 
     /// Updates the trees, in memory and on disk, directly after a write to `key`.
     fn update_tree(&mut self, slot: Slot, key: &[u8], before: Option<u128>, after: Option<u128>) {
-        let leaf = self.forest.update(slot, key, before, after);
-        self.saved.note(slot, leaf, &self.forest, &mut self.engine);
+        // A count that has stopped inside a slot keeps that slot's tree, and adds the remaining keys later.
+        let awaits_count = |(at, next): &Place| *at == slot && !next.is_empty() && **next <= *key;
+        if !self.uncounted.as_ref().is_some_and(awaits_count) {
+            let leaf = self.forest.update(slot, key, before, after);
+            self.saved.note(slot, leaf, &self.forest, &mut self.engine);
+        }
         self.ingestion.note_write(slot, key);
     }
 
@@ -536,13 +546,31 @@ impl Store {
         max: usize,
         disk: &mut dyn Disk,
     ) -> Result<Option<Slot>, ReadError> {
-        let (from, to) = (keyspace::slot_range(first).0, keyspace::slot_range(last).1);
-        let (mut next, mut entries, mut left) = (first.0, 0, None);
+        if let Some((_, key)) = self.uncounted.as_mut().filter(|(slot, _)| (first..=last).contains(slot)) {
+            *key = Bytes::default();
+        }
+        let left = self.compute_trees((&(first, Bytes::default()), last), (max, usize::MAX), disk)?;
+        Ok(left.map(|(slot, _)| slot))
+    }
+
+    /// Like [`Store::recount`], but can start inside a slot, and stops inside one after `hard_max` entries.
+    fn compute_trees(
+        &mut self,
+        (first, last): (&Place, Slot),
+        (max, hard_max): (usize, usize),
+        disk: &mut dyn Disk,
+    ) -> Result<Option<Place>, ReadError> {
+        let (from, to) = (keyspace::place(first), keyspace::slot_range(last).1);
+        let (mut next, mut entries, mut left) = (first.0.0 + u16::from(!first.1.is_empty()), 0, None);
         self.scan_with(OnDamage::SkipKeys, &from, &to, disk, |forest, engine_key, value| {
-            let Some((slot, _)) = keyspace::parse_data_key(engine_key) else { return true };
+            let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
+            if slot.0 < next && entries >= hard_max {
+                left = Some((slot, Bytes::new(key)));
+                return false;
+            }
             if slot.0 >= next {
                 if entries >= max {
-                    left = Some(slot);
+                    left = Some((slot, Bytes::default()));
                     return false;
                 }
                 forest.forget(next..slot.0 + 1);
@@ -552,7 +580,7 @@ impl Store {
             entries += weight(value.len());
             true
         })?;
-        let end = left.map_or(last.0 + 1, |left| left.0);
+        let end = left.as_ref().map_or(last.0 + 1, |(slot, _)| slot.0);
         self.forest.forget(next..end.max(next));
         Ok(left)
     }

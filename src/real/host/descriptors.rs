@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::string::String;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -17,20 +17,33 @@ use crate::base::limits::MEMBERS_MAX;
 const PER_MEMBER: u64 = 1024;
 /// The incoming peer connections that [`PER_MEMBER`] includes.
 const PEERS_MIN: usize = 256;
+/// The open data files that [`PER_MEMBER`] includes.
+const FILES_MIN: usize = 512;
+/// The most data files that a member keeps open, enough for about 2 TB of tables.
+const FILES_MAX: usize = 1 << 18;
 
-/// The numbers of connections that the limit allows.
+static FILES: AtomicUsize = AtomicUsize::new(FILES_MIN);
+
+/// Returns the number of data files that each member may keep open.
+pub fn files_max() -> usize {
+    FILES.load(Ordering::Relaxed)
+}
+
+/// The numbers of connections and files that the limit allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowed {
     pub clients: usize,
     /// The incoming peer connections of each member.
     pub peers: usize,
+    /// The open data files of each member.
+    pub files: usize,
 }
 
 /// Raises the limit to accommodate the given numbers of clients and members. With the common default of 1,024, clients
 /// or idle connections to the peer port could use up all the descriptors and leave none for the node's next log.
 pub fn reserve(clients: usize, members: u16) -> Allowed {
     let wanted = PER_MEMBER * u64::from(members) + clients as u64;
-    let ample = wanted + MEMBERS_MAX as u64 * u64::from(members);
+    let ample = wanted + (MEMBERS_MAX + FILES_MAX) as u64 * u64::from(members);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let mut limit = current.unwrap_or(ample);
     if limit < ample {
@@ -39,6 +52,7 @@ pub fn reserve(clients: usize, members: u16) -> Allowed {
             setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(limit, |()| raised);
     }
     let allowed = share(limit, clients, members);
+    FILES.store(allowed.files, Ordering::Relaxed);
     if limit < wanted {
         warn!(
             "the open-file limit is {limit}, which allows only {} clients: raise the limit to {wanted} \
@@ -49,13 +63,14 @@ pub fn reserve(clients: usize, members: u16) -> Allowed {
     allowed
 }
 
-/// Divides `limit` descriptors among files, clients and peers, in that order.
+/// Divides `limit` descriptors among essential files, clients, peers and further files, in that order.
 fn share(limit: u64, clients: usize, members: u16) -> Allowed {
     let rest = limit.saturating_sub(PER_MEMBER * u64::from(members));
     let spare = rest.saturating_sub(clients as u64) / u64::from(members.max(1));
     Allowed {
         clients: clients.min(rest.max(limit / 4) as usize),
         peers: MEMBERS_MAX.min(PEERS_MIN.saturating_add(spare as usize)),
+        files: FILES_MAX.min(FILES_MIN + (spare as usize).saturating_sub(MEMBERS_MAX)),
     }
 }
 
@@ -134,9 +149,12 @@ mod tests {
 
     #[test]
     fn connections_leave_descriptors_for_files() {
-        assert_eq!(share(65_536, 1_024, 2), Allowed { clients: 1_024, peers: MEMBERS_MAX });
-        assert_eq!(share(4_096, 1_024, 1), Allowed { clients: 1_024, peers: 2_304 });
-        assert_eq!(share(1_024, 1_024, 1), Allowed { clients: 256, peers: 256 });
+        assert_eq!(
+            share(65_536, 1_024, 2),
+            Allowed { clients: 1_024, peers: MEMBERS_MAX, files: 31_744 - MEMBERS_MAX }
+        );
+        assert_eq!(share(4_096, 1_024, 1), Allowed { clients: 1_024, peers: 2_304, files: 512 });
+        assert_eq!(share(1_024, 1_024, 1), Allowed { clients: 256, peers: 256, files: 512 });
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 mod ahead;
 pub mod behind;
+mod checked;
 pub mod impatient;
 mod misses;
 mod open;
@@ -20,20 +21,18 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use crate::base::checksum::fill_with_noise;
 use crate::disk::{Disk, DiskError, FileKind, FileName, FileRange, SyncTarget};
 use crate::real::host::close::Closer;
-use crate::real::host::descriptors::CAUSES;
+use crate::real::host::descriptors::{self, CAUSES};
 use crate::real::host::disk::ahead::ReadAhead;
+use crate::real::host::disk::checked::Checked;
 use crate::real::host::disk::misses::Misses;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 use crate::real::host::disk::readers::Readers;
-
-/// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many open
-/// files per process.
-const OPEN_MAX: usize = 512;
 
 /// The number of bytes of padding that [`Disk::pad`] writes before it tries to allocate the rest.
 const PADDING_WRITTEN: usize = 4 << 10;
@@ -67,6 +66,7 @@ pub struct RealDisk {
     syncs: bool,
     ahead: ReadAhead,
     readers: Option<Readers>,
+    checked: Checked,
     /// The latest range for which [`Disk::prefetch`] has returned false on this handle.
     awaited: Option<FileRange>,
 }
@@ -105,6 +105,7 @@ impl RealDisk {
             syncs: true,
             ahead: ReadAhead::default(),
             readers: None,
+            checked: Checked::default(),
             awaited: None,
         })
     }
@@ -121,7 +122,9 @@ impl RealDisk {
         let folder = Arc::downgrade(&self.folder);
         let load = move |range| {
             if let Some(folder) = folder.upgrade() {
+                let began = Instant::now();
                 folder.all_chunks(range, |open, offset, chunk| open.read_at(offset, chunk).is_ok());
+                folder.misses.note(began.elapsed());
             }
         };
         self.readers.insert(Readers::new(load, notify)).clone()
@@ -166,12 +169,14 @@ impl Folder {
                 break (table, open);
             }
         };
-        if table.len() >= OPEN_MAX {
+        if table.len() >= descriptors::files_max() {
             // A file that is referenced elsewhere is not idle, because it may be about to change. No new reference can
             // be created while the table is locked.
             let is_idle = |open: &Arc<OpenFile>| Arc::strong_count(open) == 1 && open.is_idle();
-            // It hardly matters which idle file is closed, because the engine caches frequently read blocks.
-            if let Some(idle) = table.iter().find(|(_, open)| is_idle(open)).map(|(name, _)| *name) {
+            // Closing a neighbour of the new file is about as good as a random choice.
+            if let Some(idle) =
+                table.range(name..).chain(table.iter()).find(|(_, open)| is_idle(open)).map(|(name, _)| *name)
+            {
                 table.remove(&idle);
             }
         }
@@ -194,7 +199,8 @@ impl Folder {
             if read >= needed {
                 return Ok(read);
             }
-            self.misses.note();
+            let began = Instant::now();
+            return open.read_at(offset, buffer).inspect(|_| self.misses.note(began.elapsed()));
         }
         open.read_at(offset, buffer)
     }
@@ -244,17 +250,21 @@ impl Disk for RealDisk {
     }
 
     fn is_cold(&mut self) -> bool {
-        self.readers.is_some() && self.folder.misses.are_recent()
+        self.readers.as_ref().is_some_and(|readers| self.folder.misses.are_recent() || readers.are_busy())
     }
 
     fn prefetch(&mut self, range: FileRange) -> bool {
-        let is_cached = || self.folder.is_cached(range);
-        let is_ready = self.readers.as_ref().is_none_or(|readers| readers.prefetch(range, is_cached));
-        if !is_ready {
-            self.folder.misses.note();
-            self.awaited = Some(range);
-        }
-        is_ready
+        self.checked.is_cached(range, |range| {
+            let is_cached = || self.folder.is_cached(range);
+            let is_ready = self.readers.as_ref().is_none_or(|readers| readers.prefetch(range, is_cached));
+            if is_ready {
+                self.folder.misses.note_hit();
+            } else {
+                self.folder.misses.note(Duration::ZERO);
+                self.awaited = Some(range);
+            }
+            is_ready
+        })
     }
 
     /// Fails if another program has deleted the file, so that a scrub notices. The file stays open and readable,

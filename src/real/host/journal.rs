@@ -107,6 +107,7 @@ fn log_disk(fact: Fact) {
             "a table is damaged, and no other replica has its keys: check the health of the disk; if reads keep \
              failing, stop this node and run `kvnode data verify`"
         ),
+        Fact::TreesCounted => info!("the Merkle trees have been recomputed"),
         Fact::DamageRepaired => info!("a damaged table has been repaired"),
         _ => {}
     }

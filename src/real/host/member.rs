@@ -78,6 +78,11 @@ impl Member {
                  Otherwise, acknowledged writes may be missing: check the disk, and bring all other replicas up"
             );
         }
+        if node.look().is_recomputing_trees() {
+            info!(
+                "reading all data to recompute the Merkle trees; any transfer to this node starts after that"
+            );
+        }
         if let Some(address) = node.look().duplicates().asking() {
             info!("this node last ran at {address}: checking that it is no longer running there");
         }

@@ -74,7 +74,7 @@ struct Process {
 
 impl Process {
     async fn start(config: &NodeConfig) -> Result<Process, ServeError> {
-        let Allowed { clients: clients_max, peers: peers_max } =
+        let Allowed { clients: clients_max, peers: peers_max, .. } =
             descriptors::reserve(config.redis.clients_max, config.members);
         let (node, redis) = (first_seed::recognised(config).await, Settings { clients_max, ..config.redis });
         let config = &NodeConfig { node, redis, ..config.clone() };

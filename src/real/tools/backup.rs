@@ -270,7 +270,10 @@ fn copy_tables(
         }
         match File::open(&from) {
             Ok(file) if opened.len() < OPEN_MAX => opened.push((file, to)),
-            Ok(_) => is_complete = false,
+            Ok(_) => {
+                is_complete = false;
+                break;
+            }
             // A table that the node has replaced is no longer listed in the next round.
             Err(cause) if cause.kind() == ErrorKind::NotFound && missed.insert(*file) => is_complete = false,
             Err(cause) if cause.kind() == ErrorKind::NotFound && salvages => {}

@@ -16,13 +16,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::checksum::mix;
 use crate::base::sorted::{OrderBy, SortedSet};
 use crate::storage::config::Config;
 use crate::storage::levels::{LAST_LEVEL, LEVELS, Levels};
 use crate::storage::table::TableMeta;
 
-/// A table counts as delete-heavy if at least one in this many entries is a delete.
+/// A table counts as delete-heavy if neither it nor the data below it has more than this many entries per delete.
 const DENSE: u64 = 10;
+/// The most tables of a level that compete for a compaction. The node waits while they are compared.
+const CANDIDATES_MAX: usize = 256;
 /// A new table may overlap this many full tables of the next level. Otherwise, a small table of deletes could span all
 /// keys, and its compaction would need as much free space as the whole level.
 pub const OVERLAP_MAX: u64 = 16;
@@ -112,13 +115,27 @@ pub fn pick(levels: &Levels, config: &Config, damaged: &SortedSet<u64>) -> Optio
             .or_else(|| within_level0(levels.level(0), config, damaged)),
         level => least_overlap(levels, level, damaged, |_| true),
     });
-    of_size.or_else(|| {
-        let newest = levels.newest();
-        let dense = |table: &TableMeta| table.deletes.saturating_mul(DENSE) >= table.entries;
-        let old = |table: &TableMeta| newest.saturating_sub(table.newest) >= config.delete_age;
-        let ripe = |table: &TableMeta| table.deletes > 0 && (dense(table) || old(table));
-        (1..LAST_LEVEL).find_map(|level| least_overlap(levels, level, damaged, ripe))
+    of_size.or_else(|| of_deletes(levels, config, damaged))
+}
+
+/// Returns a compaction that moves many or old deletes down. Scattered deletes overlap the whole store, so both
+/// thresholds grow with the data that would be rewritten.
+fn of_deletes(levels: &Levels, config: &Config, damaged: &SortedSet<u64>) -> Option<Choice> {
+    let (newest, age) = (levels.newest(), config.delete_age.max(entries(levels.tables())));
+    (1..LAST_LEVEL).find_map(|level| {
+        let is_dense = |table: &TableMeta| {
+            let below =
+                (level + 1..=LAST_LEVEL).flat_map(|it| levels.overlapping(it, &table.first, &table.last));
+            let worth = table.deletes.saturating_mul(DENSE);
+            worth >= table.entries && worth >= entries(below)
+        };
+        let is_old = |table: &TableMeta| newest.saturating_sub(table.newest) >= age;
+        least_overlap(levels, level, damaged, |table| table.deletes > 0 && (is_old(table) || is_dense(table)))
     })
+}
+
+fn entries<'a>(tables: impl Iterator<Item = &'a Arc<TableMeta>>) -> u64 {
+    tables.fold(0, |sum, table| sum.saturating_add(table.entries))
 }
 
 /// Returns the next compaction that moves a table towards the last level, among the tables with no write after `until`.
@@ -204,10 +221,14 @@ fn least_overlap(
     damaged: &SortedSet<u64>,
     wanted: impl Fn(&TableMeta) -> bool,
 ) -> Option<Choice> {
-    let tables = levels.level(level).iter().filter(|table| !damaged.contains(&table.number) && wanted(table));
+    let all = levels.level(level);
+    // The candidates of a large level start at a different place whenever the level has changed.
+    let start = if all.len() > CANDIDATES_MAX { mix(levels.bytes(level), 0) % all.len() as u64 } else { 0 };
+    let (front, back) = all.split_at(start as usize);
+    let tables = back.iter().chain(front).filter(|table| !damaged.contains(&table.number) && wanted(table));
     let choices =
         tables.filter_map(|table| choose(levels, alloc::vec![table.clone()], level, level + 1, damaged));
-    choices.min_by_key(|choice| {
+    choices.take(CANDIDATES_MAX).min_by_key(|choice| {
         let bytes = |tables: &[Arc<TableMeta>]| tables.iter().map(|table| table.size()).sum::<u64>();
         bytes(&choice.lower).saturating_mul(1000) / bytes(&choice.upper).max(1)
     })
@@ -428,5 +449,14 @@ mod tests {
         let choice = pick(&shrunk, &config(4), &SortedSet::new()).expect("level 2 is above the base");
         assert!(choice.is_move());
         assert_eq!(numbers(Some(choice)), Some((2, alloc::vec![1], 3, alloc::vec![])));
+    }
+
+    #[test]
+    fn the_only_suitable_table_of_a_large_level_is_found() {
+        let all = (1_000..2_000).map(|n| (5, table(n, &alloc::format!("{n}"), &alloc::format!("{n}"))));
+        let levels = levels(&all.collect::<Vec<_>>());
+        for number in [1_000, 1_500, 1_999] {
+            assert!(least_overlap(&levels, 5, &SortedSet::new(), |table| table.number == number).is_some());
+        }
     }
 }

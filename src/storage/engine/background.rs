@@ -246,8 +246,8 @@ impl Engine {
             let is_move = choice.is_move() && cuts.is_empty();
             let numbers = self.take_files(if is_move { 0 } else { self.outputs(bytes) + cuts.len() as u64 });
             let job = Some(Job::compact(&self.config, &choice, cuts, numbers.clone()));
-            self.reclaim.note_compaction(&choice);
-            let inputs = choice.tables().map(|table| table.number).collect();
+            self.reclaim.note_compaction(&choice, &self.levels);
+            let inputs = choice.tables().cloned().collect();
             self.compaction = Some(Compaction {
                 work: Work::Waiting,
                 job,
@@ -365,8 +365,8 @@ impl Engine {
 
     fn compacted(&mut self, result: JobResult, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let compaction = self.compaction.as_mut().expect("the caller checked this");
-        let (inputs, into) = (compaction.inputs.clone(), compaction.into);
-        let numbers = compaction.numbers.clone();
+        let inputs: Vec<u64> = compaction.inputs.iter().map(|table| table.number).collect();
+        let (numbers, into) = (compaction.numbers.clone(), compaction.into);
         let is_suspect = |&table: &u64| self.damaged.iter().any(|(damaged, _)| *damaged == table);
         let done = match result {
             // The damaged blocks are readable again and may contain data that no other replica has, so discard the

@@ -24,6 +24,9 @@ use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
 use crate::storage::table::{KeyRange, TableMeta};
 
+/// The most calls to [`Engine::scrub`] that a rotation takes. With one call per minute, this is a week.
+const ROTATION_MAX: usize = 7 * 24 * 60;
+
 impl Engine {
     /// Returns all tables with known damage, including damage found before a restart. The deepest level comes first,
     /// because that is the order in which tables must be repaired.
@@ -104,7 +107,7 @@ impl Engine {
                 .compaction
                 .as_ref()
                 .filter(|job| job.purpose == Purpose::Repair && job.work == Work::Written);
-            written.is_some_and(|job| job.inputs.contains(&table))
+            written.is_some_and(|job| job.inputs.iter().any(|input| input.number == table))
         };
         let is_due = |table: &&Arc<TableMeta>| self.is_suspect(table.number) && !is_replaced(table.number);
         let whole: Vec<_> =
@@ -187,7 +190,7 @@ impl Engine {
             is_level0: level == 0,
         };
         let job = Job::repair(&self.config, repair, numbers.clone());
-        let inputs = alloc::vec![table.number];
+        let inputs = alloc::vec![table];
         self.compaction = Some(Compaction {
             work: Work::Waiting,
             job: Some(job),
@@ -228,24 +231,29 @@ impl Engine {
         Ok(deletes)
     }
 
-    /// Schedules a scrub of the next table in the rotation. [`Engine::poll_job`] then hands out the job. Does nothing
-    /// if a scrub is in progress. The interval between calls determines how long damage can go undetected.
+    /// Schedules a scrub of the next table in the rotation, or of several in a large store. [`Engine::poll_job`] then
+    /// hands out the jobs. Does nothing if a scrub is in progress. The interval between calls determines how long
+    /// damage can go undetected.
     pub fn scrub(&mut self) {
         self.log_age = self.log_age.saturating_add(u32::from(!self.active.is_empty()));
         if let ManifestScrub::Aged(age) = &mut self.manifest_scrub {
             *age = age.saturating_add(1);
         }
         if self.scrub.is_none() {
-            let by_number = |table: &&Arc<TableMeta>| table.number;
-            let is_left =
-                |table: &&Arc<TableMeta>| self.scrubbed < table.number && table.number < self.scrubs_until;
-            let after = self.levels.tables().filter(is_left).min_by_key(by_number);
-            if after.is_none() {
-                self.scrubs_until = self.next_file;
-            }
-            let next = after.or_else(|| self.levels.tables().min_by_key(by_number)).cloned();
-            self.scrub = next.map(|table| Scrubbing { table, work: Work::Waiting });
+            self.scrubs_left = self.levels.tables().count().div_ceil(ROTATION_MAX);
+            self.continue_scrubbing();
         }
+    }
+
+    fn next_in_rotation(&mut self) -> Option<Arc<TableMeta>> {
+        let by_number = |table: &&Arc<TableMeta>| table.number;
+        let is_left =
+            |table: &&Arc<TableMeta>| self.scrubbed < table.number && table.number < self.scrubs_until;
+        let after = self.levels.tables().filter(is_left).min_by_key(by_number);
+        if after.is_none() {
+            self.scrubs_until = self.next_file;
+        }
+        after.or_else(|| self.levels.tables().min_by_key(by_number)).cloned()
     }
 
     /// Schedules scrubs of all current tables, one after the other.
@@ -255,11 +263,15 @@ impl Engine {
 
     /// Returns whether a scrub is scheduled or in progress.
     pub fn is_scrubbing(&self) -> bool {
-        self.scrub.is_some() || !self.unscrubbed.is_empty()
+        self.scrub.is_some() || self.scrubs_left > 0 || !self.unscrubbed.is_empty()
     }
 
-    /// Takes the next table for [`Engine::scrub_all`]. If a table is gone, a compaction has read all its blocks.
+    /// Takes the next table to scrub. If a table is gone, a compaction has read all its blocks.
     pub(super) fn continue_scrubbing(&mut self) {
+        if self.scrub.is_none() && self.scrubs_left > 0 {
+            self.scrubs_left -= 1;
+            self.scrub = self.next_in_rotation().map(|table| Scrubbing { table, work: Work::Waiting });
+        }
         while self.scrub.is_none()
             && let Some(number) = self.unscrubbed.pop()
         {

@@ -76,7 +76,8 @@ impl Engine {
         let (mut cursor, mut tables) = (MemtableCursor::new(batch.entries.clone()), Vec::new());
         let next_key = |cursor: &MemtableCursor| cursor.head().map(|(key, _)| Bytes::new(key));
         let mut uncut = next_key(&cursor);
-        for table in self.levels.level(LAST_LEVEL) {
+        let mut rest = self.levels.level(LAST_LEVEL);
+        while let Some(table) = rest.split_off_first() {
             cursor.seek(&table.first);
             if cursor.head().is_some_and(|(key, _)| *key <= *table.last) {
                 tables.push(table.clone());
@@ -84,11 +85,15 @@ impl Engine {
                 // The tables of a level must not overlap.
                 cuts.push(Cut { before: table.first.clone(), least: 0 });
                 uncut = next_key(&cursor);
+            } else {
+                // A batch touches only a few of the tables in a large store.
+                rest =
+                    &rest[rest.partition_point(|table| uncut.as_ref().is_none_or(|key| table.last < *key))..];
             }
         }
         let rewritten: u64 = tables.iter().map(|table| table.size()).sum();
         let numbers = self.take_files(self.outputs(batch.bytes + rewritten) + cuts.len() as u64);
-        let inputs = tables.iter().map(|table| table.number).collect();
+        let inputs = tables.clone();
         let input = IngestInput { entries: batch.entries.clone(), tables, cuts };
         let job = Some(Job::ingest(&self.config, input, numbers.clone()));
         let (work, purpose) = (Work::Waiting, Purpose::Ingestion);

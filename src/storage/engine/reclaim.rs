@@ -20,7 +20,7 @@ impl Engine {
         }
         let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.log_len);
         let inputs = self.compaction.iter().flat_map(|compaction| &compaction.inputs);
-        let merged: u64 = inputs.filter_map(|&number| Some(self.levels.find(number)?.1.size())).sum();
+        let merged: u64 = inputs.map(|table| table.size()).sum();
         let was_short = self.headroom.is_short;
         self.headroom.free = free;
         self.headroom.judge(self.size() + frozen, merged + frozen, &self.config);

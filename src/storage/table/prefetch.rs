@@ -31,7 +31,7 @@ impl From<ReadError> for Obstacle {
 }
 
 /// The limits of a scan, which ends as soon as it reaches either of them.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Hash)]
 pub struct ScanSize {
     pub entries: usize,
     pub bytes: usize,

@@ -114,7 +114,10 @@ impl WriteOp {
         let told = if hints > 0 && self.tally.expects_replica() { told.saturating_sub(hints) } else { told };
         let is_told =
             self.kind != WriteKind::Plain || self.is_hasty || told >= usize::from(self.tally.needed());
-        is_told && self.keepers.is_empty() && self.tally.is_met()
+        // If the quorum includes a replica that is still fetching its data, too few nodes may be able to report.
+        let all_have_replied =
+            || self.tally.waits_for().next().is_none() && self.tally.missing_stand_ins().next().is_none();
+        (is_told || all_have_replied()) && self.keepers.is_empty() && self.tally.is_met()
     }
 
     /// Records the versions that a node already stores and that the write does not cover.

@@ -102,6 +102,11 @@ impl Readers {
         true
     }
 
+    /// Returns whether any load is unfinished.
+    pub fn are_busy(&self) -> bool {
+        !lock(&self.0.state).unfinished.is_empty()
+    }
+
     /// Returns the total duration of all finished loads, divided by the number that can run at once.
     pub fn busy(&self) -> Duration {
         Duration::from_nanos(self.0.busy_nanos.load(Ordering::Relaxed))
