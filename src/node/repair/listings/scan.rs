@@ -16,7 +16,7 @@ use crate::repair::page::{Listing, Span};
 use crate::ring::token::slot_of;
 use crate::storage::{OnDamage, ReadError, ScanSize};
 
-/// A scan stops collecting the keys of a leaf once this many pages are waiting, because nobody seems to want them.
+/// A scan drops a leaf that has more than this many queued pages, because the peer is unlikely to request them.
 const PAGES_MAX: usize = 4;
 /// The approximate memory for a queued entry apart from its key, in bytes.
 const QUEUED_BYTES: usize = 64;
