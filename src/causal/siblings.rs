@@ -328,15 +328,14 @@ impl<V: Value> SiblingsOf<V> {
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
     }
 
-    /// Returns whether `write` has missed an attempt at one of its recent requests. That attempt may have been dropped
-    /// here, but the context of a plain write still has to cover it.
+    /// Returns whether `write` has missed an attempt at a recent request. That attempt may have been dropped here as a
+    /// duplicate, but the context of a plain write still has to cover it.
     fn has_attempt_missed_by(&self, write: &Siblings) -> bool {
-        let mut missed = self.done.entries().iter().filter(|entry| !write.clock.covers(entry.dot));
         // The siblings of a retry may include later writes, which a second round would replace.
         write.versions.len() == 1
             && write.parts.iter().all(TypedPart::is_record)
             && !write.clock.descends(&self.clock)
-            && missed.any(|entry| write.done.find(entry.id).is_some())
+            && self.done.entries().iter().any(|entry| !write.clock.covers(entry.dot))
     }
 
     /// Like [`SiblingsOf::beside`], but for the plain write `dot`, which has already been merged here. Returns `None`
