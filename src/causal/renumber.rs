@@ -28,6 +28,13 @@ impl<V: Value> SiblingsOf<V> {
         self.clock().floor() > 0 || self.dots().any(|dot| self.renumber(dot) != dot)
     }
 
+    /// Returns whether a floor can ever cover all the writes. If not, the key's tombstone is permanent.
+    pub fn is_sweepable(&self) -> bool {
+        let clock = self.clock();
+        clock.entries().iter().chain(clock.cloud()).all(|dot| dot.is_sweepable())
+            && !(self.accepted().is_some() && is_taken_over(clock))
+    }
+
     /// Returns whether these are states of one register from two clusters, and merging them discards a value.
     pub fn clashes_with(&self, other: &Siblings) -> bool {
         let (Some(own), Some(theirs)) = (self.ballot(), other.ballot()) else { return false };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvsim::base::bytes::Bytes;
-use kvsim::base::id::NodeId;
+use kvsim::base::id::{Address, NodeId};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
@@ -486,7 +486,8 @@ fn a_spare_that_has_missed_sweeps_starts_a_new_series_at_once() {
 #[test]
 fn a_lone_node_sweeps_although_its_clock_used_to_be_a_year_ahead() {
     let (mut table, year) = (Table::new(1), Duration::from_secs(365 * 86_400));
-    let (config, now) = (Config { sweep_every: EVERY, ..table.crash(1) }, table.now);
+    let (mut config, now) = (Config { sweep_every: EVERY, ..table.crash(1) }, table.now);
+    config.seeds.push(Address("n2".into()));
     table.disks.insert(1, SimDisk::new());
     table.now += year;
     table.boot(config.clone()).expect("it starts");
@@ -537,4 +538,28 @@ fn a_sole_member_does_not_wait_for_former_members_that_have_stopped() {
     delete(&mut table, 1, "k");
     table.advance(Duration::from_secs(60));
     assert_eq!(storing(&mut table, "k"), [0; 0]);
+}
+
+#[test]
+fn a_sweep_removes_a_key_that_a_founder_wrote_in_its_first_seconds() {
+    let mut table = Table::with(1, |config| config.sweep_every = EVERY);
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    table.advance(Duration::from_secs(80));
+    assert_eq!(storing(&mut table, "key"), [0; 0]);
+}
+
+#[test]
+fn a_tombstone_beyond_all_floors_does_not_keep_the_sweeps_running() {
+    let mut table = table();
+    table.put(1, "other", "value");
+    let siblings = Arc::new(table.peek(1, "other").renumbered());
+    let message = Message::Store { op: NO_REPLY, key: "key".into(), siblings, early: false };
+    table.step(1, Input::Peer { from: table.nodes[&2].sender(), message });
+    table.advance(EVERY);
+    delete(&mut table, 1, "key");
+    table.advance(Duration::from_secs(60));
+    let sweeps = table.count(Fact::SweepEnded);
+    table.advance(Duration::from_secs(60));
+    assert_eq!((storing(&mut table, "key"), table.count(Fact::SweepEnded)), (vec![1, 2, 3], sweeps));
 }

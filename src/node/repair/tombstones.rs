@@ -465,7 +465,8 @@ fn sweep_key(
         let is_old = held.clock().is_before(if is_counter { counter_series } else { series })
             && !is_recent(held.last_coordinated())
             && !is_recent(held.last_stamp());
-        let is_deleted = held.is_deleted() && !held.is_empty();
+        // A tombstone that no floor can cover leaves the index, or it would keep the sweeps running for ever.
+        let is_deleted = held.is_deleted() && !held.is_empty() && held.is_sweepable();
         (
             held.is_empty(),
             is_old,

@@ -169,7 +169,9 @@ impl Numbering {
     /// from a member that is running on an old copy of its disk.
     ///
     /// A founder that has lost its disk may found a second cluster, which yields to the first once their nodes meet.
-    /// The sole node of a new cluster therefore waits before trusting its series.
+    /// The sole node of a new cluster therefore waits before trusting its series, so that its first writes need not be
+    /// [renumbered](crate::causal::renumber). A node without other seeds does not wait: it may well stay alone, and a
+    /// bulk load would leave keys whose tombstones no sweep removes.
     pub fn look_around(&mut self, ctx: &Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.is_current) else { return };
         let members = placement.layout().members();
@@ -177,7 +179,9 @@ impl Numbering {
         let waited = ctx.now.mono.since(*self.looks_since.get_or_insert(ctx.now.mono));
         let age =
             Duration(ctx.uncorrected.wall.0.saturating_sub(placement.layout().founding.at.0)).max(waited);
-        if members.len() == 1 && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
+        let expects_peers =
+            members.len() == 1 && ctx.config.seeds.iter().any(|seed| *seed != ctx.config.address);
+        if expects_peers && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
             return;
         }
         // Newcomers must not vouch for each other, unless no earlier member is left. A majority that counted lost

@@ -89,6 +89,7 @@ fn are_far_ahead(replicas: &[NodeId], world: &World) -> bool {
     times.filter(|(id, _)| replicas.contains(id)).all(|(_, time)| time > median + Duration::from_secs(60).0)
 }
 
+/// Repeats [`Siblings::is_sweepable`], so that a mistake there cannot excuse a leftover.
 fn is_sweepable(held: &Siblings) -> bool {
     let clock = held.clock();
     clock.entries().iter().chain(clock.cloud()).all(|dot| dot.is_sweepable())

@@ -57,8 +57,9 @@ impl Contents {
             let key_if = |applies: bool| applies.then(|| Bytes::new(key));
             self.registers.extend(key_if(held.ballot().is_some()));
             self.expiring[0].extend(key_if(held.ends().is_some() && !held.holds_all().is_empty()));
+            let is_removable = held.is_deleted() && held.is_sweepable();
             self.swept[0]
-                .extend(key_if(held.is_deleted() || held.clock().is_long() || held.has_deleted_counters()));
+                .extend(key_if(is_removable || held.clock().is_long() || held.has_deleted_counters()));
         }
         let promised = keyspace::parse_promise_key(engine_key).map(Bytes::new);
         self.swept[0].extend(promised.filter(|key| !self.registers.contains(key)));
