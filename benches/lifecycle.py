@@ -12,6 +12,7 @@
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
     benches/lifecycle.py crowd [SECONDS]   the errors and needless hints of five healthy nodes under heavy loads
+    benches/lifecycle.py pipelines [KEYS]  the speed of pipelines that send several commands to each key
 
 The environment variable KVNODE specifies the binary (default: target/dist/kvnode).
 The script needs `ss`, from iproute2. `crowd` exits with 1 if a command fails.
@@ -389,8 +390,20 @@ def crowd(seconds=3):
     sys.exit(errors > 0)
 
 
+def pipelines(keys=3000):
+    form(3)
+    patterns = ["SET @ v", "SET @ v, GET @", "INCR @, EXPIRE @ 99", "DEL @, HSET @ f v, EXPIRE @ 99", "SET same v"]
+    for run, pattern in enumerate(patterns):
+        lines = [line.replace("@", f"{run}:{key}") for key in range(keys) for line in pattern.split(", ")]
+        with socket.create_connection(("127.0.0.1", PORT)) as connection:
+            began = time.monotonic()
+            connection.sendall("\r\n".join([*lines, "QUIT", ""]).encode())
+            errors = sum(reply.startswith(b"-") for reply in connection.makefile("rb"))
+        print(f"{pattern}: {len(lines) / (time.monotonic() - began):.0f} commands per second, {errors} errors")
+
+
 parts = {part.__name__: part for part in (
-    restart, steady, join, grow, reclaim, repair, slots, expire, stop, stalls, crowd)}
+    restart, steady, join, grow, reclaim, repair, slots, expire, stop, stalls, crowd, pipelines)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

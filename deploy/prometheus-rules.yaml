@@ -15,7 +15,19 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is not responding. Check its process and its log."
+          summary: "{{ $labels.instance }} cannot be scraped. Check its process, its log and the scrape password."
+      - alert: KvnodeClusterDown
+        expr: absent(kvnode_ready == 1)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node is known to be ready. Check the nodes, and whether Prometheus can scrape them."
+      - alert: KvnodeClusterSplit
+        expr: max by (job) (kvnode_founding_id) != min by (job) (kvnode_founding_id > 0)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The nodes form separate clusters, so locks are unsafe. Compare their secrets, names and seeds."
       - alert: KvnodeSlotsUnserved
         expr: kvnode_slots_unserved > 0
         for: 1m
@@ -40,6 +52,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "On {{ $labels.instance }}, keys in up to {{ $value }} slots fail because of damaged tables."
+      - alert: KvnodeMajorityFull
+        expr: kvnode_slots_majority_full > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "On {{ $labels.instance }}, strong writes fail in {{ $value }} slots because of full disks."
+      - alert: KvnodeChangeSlow
+        expr: max(kvnode_members_fetching) > 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "Data has been moving for six hours. `kvnode cluster status` shows whether it is stuck, and why."
       - alert: KvnodeReplicasMissing
         expr: max(kvnode_slots_short) > 0
         for: 30m
@@ -53,7 +77,7 @@ groups:
         annotations:
           summary: "The disk on {{ $labels.instance }} is more than 85% full. Add space or nodes."
       - alert: KvnodeDiskFull
-        expr: rate(kvnode_facts_total{fact="disk_full"}[5m]) > 0
+        expr: kvnode_disk_ratio >= 1 or sum without (fact) (rate(kvnode_facts_total{fact="disk_full"}[5m])) > 0
         labels: { severity: critical }
         annotations:
           summary: "The disk on {{ $labels.instance }} is full, so the node is rejecting writes."
@@ -63,6 +87,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot repair {{ $value }} damaged tables: are all other replicas up?"
+      - alert: KvnodeDamageFound
+        expr: increase(kvnode_facts_total{fact="damage_found"}[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged table. Check the health of its disk."
+      - alert: KvnodeClientsRejected
+        expr: rate(kvnode_clients_rejected_total[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting connections. Check `limits.clients_max` and the TLS settings."
       - alert: KvnodeOverloaded
         expr: rate(kvnode_requests_total{result="overloaded"}[5m]) > 0
         for: 5m

@@ -7,6 +7,7 @@ use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::time::{Duration, Instant};
 use crate::causal::ballot::RegisterBallot;
+use crate::disk::FileName;
 use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
 use crate::member::view::ClusterView;
@@ -226,6 +227,16 @@ impl<'a> Look<'a> {
     /// Returns whether the node rejects writes because its disk has filled up.
     pub fn is_full(self) -> bool {
         self.at.replica.store.engine.is_full()
+    }
+
+    /// Returns whether the disk is so full that the node stores only deletes.
+    pub fn is_short_of_space(self) -> bool {
+        self.at.replica.store.engine.is_short_of_space()
+    }
+
+    /// Returns the damaged table whose keys the node is fetching.
+    pub fn table_under_repair(self) -> Option<FileName> {
+        self.at.repair.table.file()
     }
 
     /// Returns the number of damaged tables.

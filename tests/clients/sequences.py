@@ -71,7 +71,7 @@ def draw_sequence(seed):
     batches = []
     for _ in range(rng.randint(5, 30)):
         how = rng.choices(["pipeline", "multi", "expire"], [30, 3, 2])[0]
-        count = rng.choice([1, 1, 1, 2, 6])
+        count = rng.choice([1, 1, 1, 2, 6, 20])
         commands = [draw_command(rng, kinds, is_strong) for _ in range(count)]
         if how == "expire":
             # The key expires before, during or after the second command, which makes no difference to the result.

@@ -32,7 +32,6 @@ const A_WHILE: Duration = Duration::from_secs(12);
 /// Returns the reply of node 1 as JSON and as text.
 fn ask(table: &Table, ask: &Ask, task: &Task) -> (Value, String) {
     let (reply, _) = answer(table.nodes[&1].look(), ask, table.now).expect("the node answers");
-    let reply = serde_json::from_str(&reply).expect("JSON");
     let text = render(task, &reply);
     (reply, text)
 }
@@ -123,7 +122,7 @@ fn the_metrics_count_the_slots_that_stand_ins_cannot_serve() {
         let missing = |slot| look.replicas_of(Slot(slot)).iter().filter(|node| node.0 <= dead).count();
         let [without_majority, unreadable] =
             [2, 3].map(|least| (0..SLOTS).filter(|&slot| missing(slot) >= least).count());
-        assert_eq!(Outage::of(look), Outage { unreadable, without_majority, majority_damaged: 0 });
+        assert_eq!(Outage::of(look), Outage { unreadable, without_majority, ..Outage::default() });
         assert_eq!((without_majority > 0, unreadable > 0), (dead > 1, dead > 2));
     }
 }
@@ -143,7 +142,7 @@ fn the_metrics_count_on_neither_an_empty_replica_nor_one_behind_a_broken_link() 
         table.advance(Duration::from_secs(30));
         assert_eq!(
             Outage::of(table.nodes[&1].look()),
-            Outage { unreadable: 0, without_majority: SLOTS.into(), majority_damaged: 0 }
+            Outage { unreadable: 0, without_majority: SLOTS.into(), ..Outage::default() }
         );
     }
 }
@@ -266,7 +265,7 @@ fn of_two_changes_that_were_planned_at_the_same_time_only_one_takes_effect() {
         let ask = Ask::Order(vec![Change::Member(Order::Leave, node.into())]);
         let (plan, input) = answer(table.nodes[&by].look(), &ask, table.now).expect("the order is accepted");
         table.step(by, input.expect("an order is an input"));
-        serde_json::from_str::<Value>(&plan).expect("JSON")
+        plan
     });
     table.advance(A_WHILE);
     assert_eq!(table.members(1).map(|members| members.len()), Some(4));
@@ -478,7 +477,6 @@ fn the_status_warns_while_a_stand_in_has_no_room_for_hints() {
     let warns = |table: &Table| {
         let (reply, _) =
             answer(table.nodes[&others[0]].look(), &Ask::Status, table.now).expect("the node answers");
-        let reply: Value = serde_json::from_str(&reply).expect("JSON");
         render(&Task::Status, &reply).contains("no room to hold more writes")
     };
     table.partition(&replicas[1..]);
@@ -512,7 +510,7 @@ fn a_replica_without_a_vote_does_not_count_towards_the_majority_for_strong_keys(
     for node in [1, 3] {
         assert_eq!(
             Outage::of(table.nodes[&node].look()),
-            Outage { unreadable: 0, without_majority: SLOTS.into(), majority_damaged: 0 }
+            Outage { unreadable: 0, without_majority: SLOTS.into(), ..Outage::default() }
         );
     }
     let (_, text) = status(&table);
@@ -568,4 +566,23 @@ fn the_metrics_count_the_slots_whose_majority_needs_a_damaged_replica() {
         table.advance(Duration::from_secs(5));
         assert_eq!(Outage::of(table.nodes[&1].look()), Outage { majority_damaged, ..Outage::default() });
     }
+}
+
+#[test]
+fn the_status_and_a_plan_show_what_a_full_disk_prevents() {
+    let mut table = Table::new(4);
+    assert!(!plan(&table, Order::Leave, "n4").1.contains("free disk space"));
+    table.disks.get_mut(&3).expect("a disk").set_capacity(Some(0));
+    table.fill(20, "v");
+    table.advance(A_WHILE);
+    assert!(plan(&table, Order::Leave, "n4").1.contains("free disk space on n3"));
+    assert!(!plan(&table, Order::Leave, "n3").1.contains("free disk space"));
+    assert_eq!(Outage::of(table.nodes[&1].look()), Outage::default());
+    table.crash(2);
+    table.advance(A_WHILE);
+    let look = table.nodes[&1].look();
+    let has_both =
+        |&slot: &u16| [2, 3].iter().all(|&node| look.replicas_of(Slot(slot)).contains(&NodeId(node)));
+    let (slots, text) = ((0..SLOTS).filter(has_both).count(), status(&table).1);
+    assert!(text.contains(&format!("strong writes fail in {slots} of")), "{text}");
 }

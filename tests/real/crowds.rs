@@ -119,6 +119,7 @@ fn a_low_open_file_limit_reduces_the_maximum_number_of_clients() {
     assert!(node.log().contains("is 200, which allows only 50 clients"), "{}", node.log());
     let _clients: Vec<Client> = (0..50).map(|_| greeted(&node)).collect();
     assert_eq!(node.connect().receive().ok(), Some(Value::from("-ERR max number of clients reached")));
+    eventually("a warning", || node.log().contains("refusing clients beyond the limit of 50").then_some(()));
 }
 
 /// The node has no password, so a complete request is all that a client can prove.

@@ -11,6 +11,7 @@ use kvsim::node::message::Message;
 use kvsim::node::wire::{self, Sender};
 use kvsim::ring::layout::{Layout, Member};
 
+use crate::admin::{get, served};
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode};
 
 /// Returns a new secret.
@@ -70,9 +71,33 @@ fn a_node_with_the_wrong_secret_is_rejected_and_logs_the_reason() {
             log.lines().any(|line| line.contains("WARN") && line.contains(why)).then_some(())
         });
         assert_eq!(stranger.info("layout"), 0);
+        let status = kvnode(&["cluster", "status", "--node", &stranger.client.to_string()])
+            .stdout(Stdio::piped())
+            .output();
+        assert!(String::from_utf8_lossy(&status.expect("kvnode starts").stdout).contains(why));
     }
     assert_eq!(nodes[0].info("members_up"), 2);
     assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node with no secret must be rejected");
+}
+
+/// A first seed that has lost both its disk and its secret must not grant the locks of its old cluster.
+#[test]
+fn a_founder_serves_no_clients_while_a_seed_refuses_it() {
+    let scratch = Scratch::new();
+    let mut old = lone(&scratch, "old", &format!("secret = '{}'", secret()));
+    old.connect().insist(&["SET", "k", "v"]);
+    let (ports, more) = (free_ports(3), format!("secret = '{}'", secret()));
+    let (mut founder, http) = served(&scratch, "new", &ports, &[ports[1], old.peer.port()], &more);
+    founder.start_with(|command| {
+        command.env("KVNODE_FOUNDERS", "1").env("KVNODE_TIMING_GOSSIP_EVERY", "300ms");
+    });
+    let reply = founder.connect().receive().expect("a refusal");
+    assert!(reply.bytes().starts_with(b"-LOADING"), "{reply:?}");
+    assert_eq!(get(http, "/ready", "").0, 503);
+    assert!(!get(http, "/metrics", "").1.contains("\nkvnode_clients_rejected_total 0\n"));
+    old.kill();
+    eventually("readiness", || (get(http, "/ready", "").0 == 200).then_some(()));
+    assert_eq!(founder.connect().insist(&["SET", "k", "v"]), Value::from("OK"));
 }
 
 /// Returns a well-formed frame with layout 7, which assigns all keys to a node that does not exist.

@@ -40,6 +40,7 @@ use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::sorted::SortedSet;
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
+use crate::disk::{FileKind, FileName};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 
@@ -86,6 +87,10 @@ struct TableRepairTask {
 }
 
 impl TableRepair {
+    pub fn file(&self) -> Option<FileName> {
+        self.task.as_ref().map(|task| FileName { kind: FileKind::Table, number: task.suspect.table })
+    }
+
     /// Requests the data that is still missing for the table under repair. If no table is under repair, starts
     /// repairing the damaged table on the deepest level.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {

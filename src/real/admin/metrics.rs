@@ -109,6 +109,8 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The version of the newest layout, or 0 while the cluster is forming.",
         status.layout,
     );
+    let help = "A number that all nodes of one cluster share, or 0 while the cluster is forming.";
+    out.gauge("founding_id", help, report.founding);
     slots(out, report);
     let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
     out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
@@ -131,10 +133,17 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     );
     let rebuilding = u8::from(status.rebuilding);
     out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
+    clients(out, now);
+}
+
+fn clients(out: &mut Metrics, now: &Snapshot) {
     out.gauge("clients", "The number of client connections.", now.clients);
     let help = "The connections that the process has closed to stay within limits.clients_bytes_max.";
     out.describe("clients_evicted_total", "counter", help);
     out.value("clients_evicted_total", "", now.evictions);
+    let help = "The connections that the process has rejected, for example because of limits.clients_max.";
+    out.describe("clients_rejected_total", "counter", help);
+    out.value("clients_rejected_total", "", now.rejections);
 }
 
 fn slots(out: &mut Metrics, report: &Report) {
@@ -161,6 +170,11 @@ fn slots(out: &mut Metrics, report: &Report) {
         "slots_majority_damaged",
         "The number of slots whose majority depends on a replica with a damaged table.",
         report.outage.majority_damaged,
+    );
+    out.gauge(
+        "slots_majority_full",
+        "The number of slots whose majority depends on a replica with a full disk.",
+        report.outage.majority_full,
     );
 }
 

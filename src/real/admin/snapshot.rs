@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -29,6 +30,8 @@ pub struct Snapshot {
     pub clients: usize,
     /// The number of connections that the process has closed for holding too much memory.
     pub evictions: u64,
+    /// The number of connections that the process has rejected.
+    pub rejections: u64,
 }
 
 /// The latest snapshot and its timestamp.
@@ -58,15 +61,19 @@ impl Camera {
         }
         let (replies, mut answers) = unbounded_channel();
         self.server.inbox.deliver(Event::Report { ticket: Ticket { origin: Default::default(), replies } });
-        let (_, Answer::Report(report)) = timeout(PATIENCE, answers.recv()).await.ok()??.pop()? else {
+        let (_, Answer::Report(mut report)) = timeout(PATIENCE, answers.recv()).await.ok()??.pop()? else {
             return None;
         };
+        if self.server.traffic.is_shut_out.load(Ordering::Relaxed) {
+            report.slots_served = 0;
+        }
         // A hung disk must not block the threads that handle sockets.
         let data = self.data.clone();
         let measuring = tokio::task::spawn_blocking(move || (size(&data), process::resident_bytes()));
         let (disk, memory) = timeout(PATIENCE, measuring).await.ok()?.ok()?;
         let (clients, evictions) = (self.server.roll.count(), self.server.budget.evictions());
-        let snapshot = Arc::new(Snapshot { report: *report, disk, memory, clients, evictions });
+        let rejections = self.server.traffic.refused.get();
+        let snapshot = Arc::new(Snapshot { report: *report, disk, memory, clients, evictions, rejections });
         *latest = Some((Instant::now(), snapshot.clone()));
         Some(snapshot)
     }

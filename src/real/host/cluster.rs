@@ -28,15 +28,15 @@ pub enum Ask {
 }
 
 /// Returns the answer to `ask`. If `ask` is an order, also returns the input that makes the node execute it.
-pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Input>), String> {
+pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Input>), String> {
     let status = look.status();
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
-        return Ok((describe(look, &status, Outage::of(look), now).to_string(), None));
+        return Ok((describe(look, &status, Outage::of(look), now), None));
     };
     if look.has_plan() && matches!(changes[..], [Change::Abort { .. }]) {
         let input = matches!(ask, Ask::Order(_))
             .then(|| Input::Order(Orders { withdraws: true, ..Orders::default() }));
-        return Ok((json!({ "withdraws": true }).to_string(), input));
+        return Ok((json!({ "withdraws": true }), input));
     }
     let placement = look.placement().ok_or("ERR the cluster is still forming")?;
     let (orders, is_order) = (orders::of(changes, look, placement, &status)?, matches!(ask, Ask::Order(_)));
@@ -61,7 +61,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     let plan = plan(&orders, look, (placement, &after), &status);
     // Two changes that are each harmless could add up to one that neither operator has seen.
     let orders = Orders { basis: Some(placement.id()), ..orders };
-    Ok((plan.to_string(), is_order.then_some(Input::Order(orders))))
+    Ok((plan, is_order.then_some(Input::Order(orders))))
 }
 
 /// Returns the cluster's members and state, as seen by this node.
@@ -110,6 +110,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "members": members,
         "slots_short": status.slots_short,
         "slots_without_majority": outage.without_majority,
+        "slots_majority_full": outage.majority_full,
         "hints": status.hints,
         "hints_full": look.is_full_of_hints(),
         "rebuilding": status.rebuilding,
@@ -171,6 +172,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
             "node": node.to_string(),
             "gains": gains,
             "loses": loses,
+            "lacks_space": gains > 0 && look.view().standing(node).load.fill >= 100,
             "slots": slots,
             "bytes": bytes(slots),
             "capacity": after.layout().member(node).map(|member| member.capacity),

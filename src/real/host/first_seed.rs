@@ -2,19 +2,25 @@
 //! directory is empty.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::vec::Vec;
 
 use tokio::net::lookup_host;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::base::id::Address;
 use crate::node::config::Config;
 use crate::node::look::Look;
 use crate::real::config::members::port_of;
 use crate::real::config::{NodeConfig, PEER};
+use crate::real::peers::refusals::Refusals;
+use crate::real::redis::traffic::Traffic;
 
 const LOOKUP: Duration = Duration::from_secs(2);
+/// How often a founder that is shut out checks whether that has changed.
+const RECHECK: Duration = Duration::from_millis(100);
 
 /// Returns the node's settings. If the first seed is another name for the node's address, it is replaced by that
 /// address, because the core compares addresses as text.
@@ -51,11 +57,49 @@ async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
 /// an attempt to reach a machine that was down may take three rounds to time out and be repeated.
 ///
 /// A node with the default `peer` does not wait, because no other machine can reach it.
-pub fn client_delay(config: &NodeConfig, look: Look) -> Option<Duration> {
+fn client_delay(config: &NodeConfig, look: Look) -> Option<Duration> {
     let node = &config.node;
     let founds =
         look.placement().is_none() && node.seeds.first() == Some(&node.address) && node.founders == 1;
     let half_rounds = if config.peer.ip().is_loopback() { 3 } else { 8 };
     (founds && config.peer != PEER)
         .then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * half_rounds / 2)
+}
+
+/// Keeps clients away from a first seed that is founding a cluster.
+#[derive(Debug)]
+pub struct ClientHold {
+    pub delay: Duration,
+    refusals: Refusals,
+    /// The addresses of the process's members.
+    own: Vec<Address>,
+}
+
+impl ClientHold {
+    /// Returns `None` if the node can accept clients at once.
+    pub fn new(config: &NodeConfig, look: Look, refusals: &Refusals) -> Option<ClientHold> {
+        let own = config.of_members().map(|member| member.node.address).collect();
+        Some(ClientHold { delay: client_delay(config, look)?, refusals: refusals.clone(), own })
+    }
+
+    /// Turns clients away for as long as the founder is [shut out](Refusals::is_shut_out). The seed that refuses it is
+    /// running, so the cluster probably exists, but its members cannot say so.
+    pub fn extend_while_shut_out(self, traffic: Arc<Traffic>) {
+        if !self.refusals.is_shut_out(&self.own) {
+            return;
+        }
+        warn!(
+            refusals = ?self.refusals.reasons(),
+            "refusing clients, because a seed rejects this new node and may belong to an existing cluster: correct or \
+             stop that seed, or correct this node and start it again with an empty data directory"
+        );
+        traffic.is_shut_out.store(true, Ordering::Relaxed);
+        tokio::spawn(async move {
+            while self.refusals.is_shut_out(&self.own) {
+                tokio::time::sleep(RECHECK).await;
+            }
+            info!("accepting clients");
+            traffic.is_shut_out.store(false, Ordering::Relaxed);
+        });
+    }
 }

@@ -76,15 +76,18 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 generation,
                 "the data directory is new or outdated: rebuilding this node's data from its peers"
             ),
-            _ => log_disk(*fact),
+            _ => log_disk(*fact, look),
         }
     }
 }
 
-fn log_disk(fact: Fact) {
+fn log_disk(fact: Fact, look: Look) {
     match fact {
         Fact::ReserveReleased => warn!(
             "the disk is full, so this node cannot store writes: free up space or expand the file system"
+        ),
+        Fact::ReserveRestored if look.is_short_of_space() => warn!(
+            "the disk has space for deletes again, but not for other writes: delete keys, free up space or add nodes"
         ),
         Fact::ReserveRestored => info!("the disk has space again"),
         Fact::SpaceShort => warn!(
@@ -97,6 +100,7 @@ fn log_disk(fact: Fact) {
         ),
         Fact::DamageFound => {
             warn!(
+                file = look.table_under_repair().map(tracing::field::display),
                 "a table is damaged: fetching its keys from the other replicas; check the health of the disk"
             );
         }

@@ -20,6 +20,8 @@ pub struct Outage {
     /// The number of slots whose majority depends on a replica with a damaged table. Gossip does not say which keys the
     /// damage affects, so anything from none to all of the keys in these slots may fail.
     pub majority_damaged: usize,
+    /// The number of slots whose majority depends on a replica with a full disk. Their strong keys cannot be written.
+    pub majority_full: usize,
 }
 
 impl Outage {
@@ -30,6 +32,7 @@ impl Outage {
         let answering: BTreeSet<NodeId> = nodes.filter(|&node| look.answers_reads(node)).collect();
         let abstaining = look.without_strong_vote();
         let is_intact = |node| look.view().standing(node).transfer != Some(TransferProgress::DAMAGED);
+        let has_space = |node| look.view().standing(node).load.fill < 100;
         for run in placement.runs() {
             let slot = Slot(run.start);
             let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();
@@ -43,8 +46,13 @@ impl Outage {
             let voters = live & replicas.mask(|node| !abstaining.contains(&node));
             if is_minority(voters) {
                 outage.without_majority += run.len();
-            } else if is_minority(voters & replicas.mask(is_intact)) {
+                continue;
+            }
+            if is_minority(voters & replicas.mask(is_intact)) {
                 outage.majority_damaged += run.len();
+            }
+            if is_minority(voters & replicas.mask(has_space)) {
+                outage.majority_full += run.len();
             }
         }
         outage

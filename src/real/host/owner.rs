@@ -269,10 +269,7 @@ impl Owner {
                 None
             }
             Event::Cluster { ask, ticket } => {
-                let (answer, input) = match cluster::answer(self.node.look(), &ask, self.clock.mono()) {
-                    Ok((text, input)) => (Answer::Info(text), input),
-                    Err(error) => (Answer::Refused(error), None),
-                };
+                let (answer, input) = self.answer_operator(&ask);
                 ticket.answer(answer);
                 input.and_then(|input| self.step(input))
             }
@@ -288,6 +285,20 @@ impl Owner {
             Event::Died(thread) => Some(Ended::Died(thread)),
             Event::Stop => Some(self.stop()),
         }
+    }
+
+    /// Answers `KV.CLUSTER`. The status includes the problems that only the runtime can see.
+    fn answer_operator(&self, ask: &cluster::Ask) -> (Answer, Option<Input>) {
+        let now = self.clock.mono();
+        let (mut reply, input) = match cluster::answer(self.node.look(), ask, now) {
+            Ok(answer) => answer,
+            Err(error) => return (Answer::Refused(error), None),
+        };
+        if matches!(ask, cluster::Ask::Status) {
+            reply["refused_by"] = self.links.refusals.reasons().into_iter().collect();
+            reply["sync_wait_seconds"] = (self.counters.stall.length(now).as_millis() / 1000).into();
+        }
+        (Answer::Info(std::format!("{reply}")), input)
     }
 
     /// Handles a frame for a node that is in [`quarantine`].

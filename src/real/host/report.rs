@@ -34,6 +34,8 @@ pub struct Report {
     /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
     pub outage: Outage,
+    /// The ID of the cluster's [`Founding`](crate::ring::layout::Founding), or 0 if the node has no layout.
+    pub founding: u32,
     pub repair_age: Option<Duration>,
     pub storage: Statistics,
     pub counters: Counters,
@@ -53,6 +55,7 @@ impl Report {
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
             outage,
+            founding: look.placement().map_or(0, |placement| placement.layout().founding.id),
             status,
             storage: look.storage(),
             counters: counters.clone(),

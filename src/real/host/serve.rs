@@ -18,6 +18,7 @@ use crate::real::admin::http::Admin;
 use crate::real::config::NodeConfig;
 use crate::real::host::descriptors::Allowed;
 use crate::real::host::error::ServeError;
+use crate::real::host::first_seed::ClientHold;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::accept;
 use crate::real::host::member::{Member, Ports};
@@ -83,7 +84,7 @@ impl Process {
         let members = open_members(config, &seats)?;
         let port = listener.address().map_or(config.client.port(), |address| address.port());
         let server = server(config, &members, port);
-        let delay = first_seed::client_delay(config, members[0].owner.node.look());
+        let hold = ClientHold::new(config, members[0].owner.node.look(), &members[0].owner.links.refusals);
         let traffic = server.traffic.clone();
         tokio::spawn(async move { traffic.measure().await });
 
@@ -108,7 +109,7 @@ impl Process {
             inboxes.push(inbox);
         }
         let serving =
-            tokio::spawn(serve_clients(listener, Dealer::new(dealt), delay, stop_clients.subscribe()));
+            tokio::spawn(serve_clients(listener, Dealer::new(dealt), hold, stop_clients.subscribe()));
         Ok(Process {
             _seats: seats,
             inboxes,
@@ -144,28 +145,32 @@ impl Process {
     }
 }
 
-/// Waits up to `patience` for the last `requests`, and longer while a transaction advances. A transaction runs its
-/// commands one after another, and would otherwise be left half applied.
+/// Waits up to `patience` for the last `requests`, and longer while a transaction or a pipeline advances. Their queued
+/// commands run one after another, and would otherwise be left half applied.
 async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
-    let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.transacted.get());
-    while tokio::time::timeout(patience, &mut requests).await.is_err() && done < traffic.transacted.get() {
+    let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.dequeued.get());
+    while tokio::time::timeout(patience, &mut requests).await.is_err() && done < traffic.dequeued.get() {
         if began.elapsed() > TRANSACTIONS_MAX {
-            return warn!("stopping in the middle of a transaction, which remains partly applied");
+            return warn!(
+                "stopping in the middle of a transaction or pipeline, which remains partly applied"
+            );
         }
-        done = traffic.transacted.get();
+        done = traffic.dequeued.get();
     }
 }
 
-/// Accepts clients after `delay`. Until then, the operating system queues their connections.
+/// Accepts clients. A founder first waits for the delay in `hold`, while the operating system queues the connections.
 async fn serve_clients(
     listener: Listener,
     dealer: Dealer,
-    delay: Option<Duration>,
+    hold: Option<ClientHold>,
     mut stop: watch::Receiver<bool>,
 ) {
-    if let Some(delay) = delay {
+    if let Some(hold) = hold {
+        let delay = hold.delay;
         info!("founding a cluster; clients wait for {delay:?} in case the cluster already exists");
         let _not_stopped = tokio::time::timeout(delay, stop.wait_for(|&stop| stop)).await;
+        hold.extend_while_shut_out(dealer.traffic().clone());
     }
     accept(listener, dealer, stop).await;
 }
@@ -234,12 +239,12 @@ mod tests {
         let traffic = Traffic::default();
         let transaction = async {
             for _ in 0..20 {
-                traffic.transacted.add(1);
+                traffic.dequeued.add(1);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             core::future::pending::<()>().await;
         };
         drain(transaction, Duration::from_millis(30), &traffic).await;
-        assert_eq!(traffic.transacted.get(), 20);
+        assert_eq!(traffic.dequeued.get(), 20);
     }
 }

@@ -30,6 +30,7 @@ use crate::node::wire::{self, Sender};
 use crate::real::host::socket::{SILENCE, fail_after};
 use crate::real::peers::names::{self, Name, Resolver};
 use crate::real::peers::record::{Keys, spare_capacity};
+use crate::real::peers::refusals::Refusals;
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
 
@@ -61,6 +62,7 @@ pub struct Links {
     links: BTreeMap<Address, Link>,
     /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
+    pub refusals: Refusals,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -131,6 +133,7 @@ impl Links {
             nodes,
             links,
             fresh: Vec::new(),
+            refusals: Refusals::default(),
         }
     }
 
@@ -160,6 +163,7 @@ impl Links {
     fn close_unused(&mut self, address: Option<Address>) {
         if let Some(unused) = address.filter(|address| self.nodes.values().all(|used| used != address)) {
             self.links.remove(&unused);
+            self.refusals.forget(&unused.0);
         }
     }
 
@@ -186,7 +190,7 @@ impl Links {
                 return false;
             }
             let name = Name { text: address.to_string(), resolver: self.resolver, left: None };
-            let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing);
+            let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing, self.refusals.clone());
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
@@ -214,15 +218,15 @@ impl Links {
 }
 
 impl Link {
-    fn new(runtime: &Handle, name: Name, trust: Trust, timing: Timing) -> Link {
+    fn new(runtime: &Handle, name: Name, trust: Trust, timing: Timing, results: Refusals) -> Link {
         let queue = Arc::new(Queue::default());
-        let task = runtime.spawn(drive(name, trust, timing, queue.clone())).abort_handle();
+        let task = runtime.spawn(drive(name, trust, timing, queue.clone(), results)).abort_handle();
         Link { queue, task }
     }
 }
 
 /// Waits until frames are queued, then connects to `name` and sends them.
-async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) {
+async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, results: Refusals) {
     let (address, is_seed) = (name.text.clone(), || !queue.has_node.load(Ordering::Relaxed));
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
@@ -235,6 +239,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) 
         let began = Instant::now();
         match open(&name, &mut last, &trust, refusals, timing.patience).await {
             Ok((connected, (stream, keys))) => {
+                results.note_connected(&address);
                 if queued_since.take().unwrap_or(began).elapsed() >= timing.patience {
                     frames.clear();
                 }
@@ -263,7 +268,12 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>) 
                 let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
                 refusals += usize::from(is_refusal);
                 in_a_row += usize::from(is_refusal);
-                failures += usize::from(!is_refusal);
+                failures = if is_refusal { 0 } else { failures + 1 };
+                if is_refusal && in_a_row >= trust.proofs() {
+                    results.note_refused(&address, error.to_string());
+                } else if failures >= FAILURES {
+                    results.forget(&address);
+                }
                 // If the peer refuses every credential, only an operator can fix the problem, so a single warning is
                 // logged. Other failures cause a warning only if they persist, because a node that has just started may
                 // not be listening yet.

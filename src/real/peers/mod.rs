@@ -9,5 +9,6 @@ pub mod link;
 pub mod names;
 pub mod peer;
 pub mod record;
+pub mod refusals;
 pub mod secret;
 pub mod trust;

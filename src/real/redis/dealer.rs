@@ -8,11 +8,13 @@ use std::vec::Vec;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
+use tracing::warn;
 
 use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::{PATIENCE, Proof};
 use crate::real::redis::client::{Clients, STALL};
+use crate::real::redis::traffic::Traffic;
 
 /// The number of evicted connections that may be waiting for their threads to close them.
 const CLOSING_MAX: usize = 64;
@@ -23,6 +25,8 @@ pub struct Dealer {
     /// Each member's runtime and server.
     members: Arc<[(Handle, Clients)]>,
     dealt: Arc<AtomicUsize>,
+    /// The number of connections that have exceeded the limit.
+    excess: Arc<AtomicUsize>,
     /// One permit per open socket. Without this limit, a flood of connections to a busy member would use up the
     /// descriptors that the member needs for its files.
     sockets: Arc<Semaphore>,
@@ -32,13 +36,21 @@ impl Dealer {
     pub fn new(members: Vec<(Handle, Clients)>) -> Dealer {
         assert!(!members.is_empty(), "a process must have at least one member");
         let sockets = Arc::new(Semaphore::new(members[0].1.0.settings.clients_max + CLOSING_MAX));
-        Dealer { members: members.into(), dealt: Arc::default(), sockets }
+        Dealer { members: members.into(), dealt: Arc::default(), excess: Arc::default(), sockets }
+    }
+
+    pub fn traffic(&self) -> &Arc<Traffic> {
+        &self.members[0].1.0.traffic
+    }
+
+    fn is_shut_out(&self) -> bool {
+        self.traffic().is_shut_out.load(Ordering::Relaxed)
     }
 }
 
 impl Serve for Dealer {
     fn max(&self) -> usize {
-        self.members[0].1.0.settings.clients_max
+        if self.is_shut_out() { 0 } else { self.members[0].1.0.settings.clients_max }
     }
 
     /// Without users or TLS, there is no deadline, because a pool may open a connection long before using it.
@@ -73,7 +85,18 @@ impl Serve for Dealer {
     }
 
     fn refusal(&self) -> &'static [u8] {
-        self.members[0].1.0.traffic.refused.add(1);
+        self.traffic().refused.add(1);
+        if self.is_shut_out() {
+            return b"-LOADING a seed rejects this new node: check its log, or use another node\r\n";
+        }
+        let refused = self.excess.fetch_add(1, Ordering::Relaxed) + 1;
+        if refused.is_power_of_two() {
+            warn!(
+                refused,
+                "refusing clients beyond the limit of {}: use smaller pools, or raise `limits.clients_max`",
+                self.max()
+            );
+        }
         b"-ERR max number of clients reached\r\n"
     }
 }

@@ -59,6 +59,12 @@ pub struct Claim {
     pub writes: bool,
 }
 
+impl Claim {
+    pub fn is_for_one_key(&self) -> bool {
+        self.hash.is_some()
+    }
+}
+
 /// The claims of one command.
 pub type Claims = Few<Claim, 1>;
 
@@ -110,6 +116,12 @@ impl Keys {
                 self.all.conflicts(writes) || self.each.get(&hash).is_some_and(|open| open.conflicts(writes))
             }
         })
+    }
+
+    /// Releases all keys.
+    pub fn clear(&mut self) {
+        self.each.clear();
+        (self.any, self.all) = Default::default();
     }
 
     pub fn begin(&mut self, claims: &[Claim]) {

@@ -17,6 +17,7 @@ pub mod command;
 pub mod commands;
 pub mod dealer;
 pub mod decimal;
+pub mod deferred;
 pub mod form;
 pub mod full_reply;
 pub mod glob;

@@ -41,6 +41,8 @@ enum State {
     /// The reply and its length.
     Done(Value, usize),
     Waiting(Waiting),
+    /// The command has been [deferred](crate::real::redis::deferred).
+    Reserved,
 }
 
 /// A command that is waiting for responses from the node.
@@ -121,15 +123,34 @@ impl Pending {
         self.bytes + self.partial
     }
 
+    /// Returns whether all earlier replies have been written.
+    pub fn is_first(&self, seq: u64) -> bool {
+        seq == self.first
+    }
+
+    /// Reserves a place for a command that starts later, and returns its sequence number.
+    pub fn reserve(&mut self, dialect: Dialect) -> u64 {
+        self.put(None, Slot { dialect, state: State::Reserved })
+    }
+
     /// Adds a command whose reply is already known.
-    pub fn done(&mut self, dialect: Dialect, value: Value) {
-        self.slots.push_back(Slot { dialect, state: finished(value, &mut self.bytes) });
+    pub fn done(&mut self, reserved: Option<u64>, dialect: Dialect, value: Value) {
+        let state = finished(value, &mut self.bytes);
+        self.put(reserved, Slot { dialect, state });
     }
 
     /// Adds a command that is awaiting responses and returns its sequence number.
-    pub fn wait(&mut self, dialect: Dialect, waiting: Waiting) -> u64 {
-        self.slots.push_back(Slot { dialect, state: State::Waiting(waiting) });
-        self.first + self.slots.len() as u64 - 1
+    pub fn wait(&mut self, reserved: Option<u64>, dialect: Dialect, waiting: Waiting) -> u64 {
+        self.put(reserved, Slot { dialect, state: State::Waiting(waiting) })
+    }
+
+    /// Puts a command in its `reserved` place, or else at the end.
+    fn put(&mut self, reserved: Option<u64>, slot: Slot) -> u64 {
+        match reserved {
+            Some(seq) => self.slots[(seq - self.first) as usize] = slot,
+            None => self.slots.push_back(slot),
+        }
+        reserved.unwrap_or(self.first + self.slots.len() as u64 - 1)
     }
 
     /// Records the response to a request. If the response completes a command, returns that command's claims.
@@ -177,7 +198,7 @@ mod tests {
     fn replies_count_until_they_are_written() {
         let mut pending = Pending::default();
         for is_heavy in [false, true] {
-            pending.done(Dialect::default(), Value::Bulk(vec![0; FINISHED_MAX / 2].into()));
+            pending.done(None, Dialect::default(), Value::Bulk(vec![0; FINISHED_MAX / 2].into()));
             assert_eq!(pending.is_heavy(), is_heavy);
         }
         pending.write(&mut Vec::new(), 1);

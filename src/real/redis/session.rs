@@ -3,7 +3,8 @@
 //!
 //! Replies are sent in command order, although the node may respond in any order. Commands on a connection run
 //! concurrently, but two commands on the same key run in order if either is a write. Thus, as in Redis, a `GET k`
-//! pipelined after a `SET k` returns the new value, and pipelined writes to the same key are serialised.
+//! pipelined after a `SET k` returns the new value, and pipelined writes to the same key are serialised. A command
+//! that has to wait is [deferred](Deferred), so that commands on other keys can overtake it.
 //!
 //! Requests that can start together are sent to the node as one [`Batch`](crate::real::host::inbox::Batch).
 //!
@@ -28,7 +29,9 @@ use crate::real::redis::budget::{Account, Charge};
 use crate::real::redis::clients::{About, Ends};
 use crate::real::redis::command::interpret;
 use crate::real::redis::commands::connection::ONE_DATABASE;
+use crate::real::redis::commands::owned;
 use crate::real::redis::commands::refused::has_subcommands;
+use crate::real::redis::deferred::{Deferred, DeferredCommand};
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::{Claim, Claims, KEY_OVERHEAD, Keys, Touch};
@@ -76,12 +79,15 @@ pub struct Session {
     charge: Charge,
     /// The size of the command or transaction that is being started, in bytes.
     starting: usize,
+    /// The reserved place of the command that is being started, if it was deferred.
+    reserved: Option<u64>,
     user: Arc<User>,
     replies: Replies,
     dialect: Dialect,
     /// The options set with `KV.DEFAULTS`.
     defaults: Options,
     pending: Pending,
+    deferred: Deferred,
     keys: Keys,
     /// The number of requests in flight to the node.
     open: usize,
@@ -119,12 +125,14 @@ impl Session {
             number,
             charge: server.budget.open(number).charge(),
             starting: 0,
+            reserved: None,
             user: server.users.newcomer(),
             server,
             replies,
             dialect: Dialect::default(),
             defaults: Options::default(),
             pending: Pending::default(),
+            deferred: Deferred::default(),
             keys: Keys::default(),
             open: 0,
             touched: 0,
@@ -145,6 +153,7 @@ impl Session {
     /// Starts as many commands from the front of `input` as possible and returns the number of bytes consumed. The
     /// caller retries with the remaining input when more data arrives, the node responds, or replies are sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
+        self.start_deferred();
         let (mut used, mut commands) = (0, 0);
         let (mut sent, mut depth) = (0, self.server.depth(OPEN_MAX));
         let mut strong = None;
@@ -182,7 +191,7 @@ impl Session {
                         self.call(&args);
                         self.starting = bytes + args.len() * size_of::<Bytes>();
                         let strong = strong.get_or_insert_with(|| self.server.inbox.strong());
-                        if !self.begin(interpret(&args, &self.user, strong), &args, bytes, strong) {
+                        if !self.accept(&args, bytes, strong) {
                             break;
                         }
                         commands += 1;
@@ -203,6 +212,65 @@ impl Session {
             self.show();
         }
         used
+    }
+
+    /// Starts or defers a command. Returns false if the command has to stay in the input.
+    fn accept(&mut self, words: &[&[u8]], bytes: usize, strong: &StrongPrefixes) -> bool {
+        let action = self.in_database(interpret(words, &self.user, strong));
+        let claims = match &action {
+            _ if self.transaction.is_some() => Claims::new(),
+            Action::Ask { requests, .. } => self.claims(requests),
+            Action::Task(task) => self.keys.claims(&task.touches),
+            _ => Claims::new(),
+        };
+        if !self.keys.conflict(&claims) && !self.deferred.conflict(&claims) {
+            // A command such as `AUTH` or `KV.DEFAULTS` would change the meaning of the deferred commands.
+            let may_overtake = !claims.is_empty() || matches!(action, Action::Reply(_));
+            return (may_overtake || self.deferred.is_empty()) && self.begin(action, words, bytes, strong);
+        }
+        if !self.deferred.admits(words, &claims, self.starting) {
+            return false;
+        }
+        let (seq, words) = (self.pending.reserve(self.dialect), owned(words));
+        self.deferred.push(DeferredCommand { seq, claims, words, bytes: self.starting });
+        true
+    }
+
+    /// Starts the deferred commands whose keys have become free.
+    fn start_deferred(&mut self) {
+        if self.deferred.is_empty() {
+            return;
+        }
+        let (depth, strong) = (self.server.depth(OPEN_MAX), self.server.inbox.strong());
+        let (mut deferred, mut unsent) = (core::mem::take(&mut self.deferred), 0);
+        deferred.start_ready(|command| {
+            // The first command must start in any case, because no other reply can be written before its own.
+            let is_heavy = self.pending.is_heavy() && !self.pending.is_first(command.seq);
+            if is_heavy || self.open >= depth || self.keys.conflict(&command.claims) {
+                return false;
+            }
+            if unsent >= BATCH_BYTES {
+                self.send_batch();
+                unsent = 0;
+            }
+            unsent += command.bytes;
+            let words: Vec<&[u8]> = command.words.iter().map(|word| &**word).collect();
+            (self.reserved, self.starting) = (Some(command.seq), command.bytes);
+            let has_begun =
+                self.begin(interpret(&words, &self.user, &strong), &words, command.bytes, &strong);
+            self.server.traffic.dequeued.add(has_begun.into());
+            has_begun
+        });
+        (self.deferred, self.reserved) = (deferred, None);
+        self.send_batch();
+    }
+
+    fn claims(&self, requests: &Requests) -> Claims {
+        let mut claims = Claims::new();
+        for request in requests.iter() {
+            claims.push(self.keys.claim(Some(&request.key), request.command.is_write()));
+        }
+        claims
     }
 
     fn send_batch(&mut self) {
@@ -245,7 +313,7 @@ impl Session {
     /// Charges the account for the session's memory and for `buffers` more bytes.
     pub fn charge(&self, buffers: usize) {
         let queued = self.transaction.as_ref().map_or(0, Transaction::held);
-        self.charge.set(buffers + self.pending.held() + queued + self.watches.held());
+        self.charge.set(buffers + self.pending.held() + self.deferred.held() + queued + self.watches.held());
     }
 
     /// Stops reading. The connection closes once all pending commands have been answered.
@@ -299,7 +367,7 @@ impl Session {
     /// Starts the command in `words`. `bytes` is the size of its request. Returns false if the command must wait for an
     /// earlier one.
     fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize, strong: &StrongPrefixes) -> bool {
-        match (self.in_database(action), &mut self.transaction) {
+        match (action, &mut self.transaction) {
             (Action::Quit(value), _) => {
                 self.done(value);
                 self.closing = true;
@@ -513,10 +581,7 @@ impl Session {
         let Some(turns) = self.server.turns.try_share(Turns::shared_lanes(&requests)) else {
             return self.ask_in_background(Action::Ask { requests, shape, full });
         };
-        let mut claims = Claims::new();
-        for request in requests.iter() {
-            claims.push(self.keys.claim(Some(&request.key), request.command.is_write()));
-        }
+        let claims = self.claims(&requests);
         if !self.reserve(&claims) {
             return false;
         }
@@ -528,7 +593,11 @@ impl Session {
         }
         let wants_context = form.shows_context();
         self.open += requests.len();
-        let seq = self.pending.wait(self.dialect, Waiting::new(claims, turns, Some(form), requests.len()));
+        let seq = self.pending.wait(
+            self.reserved,
+            self.dialect,
+            Waiting::new(claims, turns, Some(form), requests.len()),
+        );
         if self.batch.is_empty() {
             self.batch.reserve_exact(self.batched);
         }
@@ -561,7 +630,7 @@ impl Session {
         self.touched += weight(&touches);
         self.open += 1;
         self.server.inbox.begun(1);
-        let seq = self.pending.wait(self.dialect, Waiting::new(claims, Few::new(), None, 1));
+        let seq = self.pending.wait(self.reserved, self.dialect, Waiting::new(claims, Few::new(), None, 1));
         let (charge, bytes) = (self.account().charge(), self.starting + touches.len() * KEY_OVERHEAD);
         let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone(), charge);
         let strong = self.server.inbox.strong();
@@ -612,7 +681,7 @@ impl Session {
     }
 
     fn done(&mut self, value: Value) {
-        self.pending.done(self.dialect, value);
+        self.pending.done(self.reserved, self.dialect, value);
     }
 }
 

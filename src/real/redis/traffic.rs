@@ -1,6 +1,6 @@
 //! [`Traffic`]: a node's client traffic counters, as reported by `INFO`.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -27,14 +27,16 @@ impl Count {
 pub struct Traffic {
     /// The number of commands received from clients, including those that failed.
     pub commands: Count,
-    /// The number of queued commands that transactions have run.
-    pub transacted: Count,
+    /// The number of commands that have run after waiting in a transaction or being deferred in a pipeline.
+    pub dequeued: Count,
     /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,
     /// The number of bytes received from clients.
     pub received: Count,
     /// The number of bytes sent to clients.
     pub sent: Count,
+    /// Whether all new connections are rejected, because the node has founded a cluster although a seed refuses it.
+    pub is_shut_out: AtomicBool,
     rate: AtomicU64,
 }
 

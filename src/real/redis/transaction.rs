@@ -230,7 +230,7 @@ impl Transaction {
             let reply = perform(action, &step).await;
             drop(step);
             replies.push(kept(reply, &mut room, &charge));
-            handle.server.traffic.transacted.add(1);
+            handle.server.traffic.dequeued.add(1);
         }
         Ok(Value::Array(replies))
     }

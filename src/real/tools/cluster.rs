@@ -156,7 +156,7 @@ fn table(members: &[Value]) -> String {
 fn status(reply: &Value) -> String {
     let number = |name: &str| reply[name].as_u64().unwrap_or(0);
     let members = list(&reply["members"]);
-    let mut out = table(members);
+    let mut out = table(members) + &refusals(reply);
     if number("layout") == 0 {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
                 peer addresses\nof other nodes, that all nodes have the same `cluster` and `secret`, that they can \
@@ -196,6 +196,7 @@ fn status(reply: &Value) -> String {
     }
     out += &doubts(members);
     out += &full_disks(members);
+    out += &hung_disk(reply);
     out += &damage(reply);
     out += &sweep(reply);
     out += &clock(reply);
@@ -214,6 +215,22 @@ fn status(reply: &Value) -> String {
     out + &former_keepers(members) + &lost_majority(reply).or_else(successors).unwrap_or_default()
 }
 
+/// Describes the peers that are running but reject this node's connections.
+fn refusals(reply: &Value) -> String {
+    let line = |(address, reason)| format!("WARNING: cannot connect to {address}: {}\n", text(reason));
+    reply["refused_by"].as_object().into_iter().flatten().map(line).collect()
+}
+
+fn hung_disk(reply: &Value) -> String {
+    let warning = reply["sync_wait_seconds"].as_u64().filter(|&seconds| seconds >= 5).map(|seconds| {
+        format!(
+            "WARNING: this node's disk has completed no sync for {}: check or replace it\n",
+            span(seconds)
+        )
+    });
+    warning.unwrap_or_default()
+}
+
 /// Describes why the members cannot agree on a change, and the way out. Returns `None` if they can agree.
 fn lost_majority(reply: &Value) -> Option<String> {
     let missing = spaced(&reply["missing_majority"])?;
@@ -224,6 +241,9 @@ fn lost_majority(reply: &Value) -> Option<String> {
         ),
         None => "Too few members are up to agree on a change. ".into(),
     };
+    if !refusals(reply).is_empty() {
+        return Some(format!("\n{reason}First correct or stop the nodes that refuse each other.\n"));
+    }
     if reply["may_force"] == false {
         return Some(format!("\n{reason}This node is not a member: ask a member for its status.\n"));
     }
@@ -272,7 +292,10 @@ fn strong_votes(reply: &Value) -> String {
     let nodes = spaced(&reply["without_strong_vote"]).map(|nodes| {
         format!("{nodes} cannot vote on strong keys until every layout in force lists their new or restored disks\n")
     });
-    slots.into_iter().chain(nodes).collect()
+    let full = reply["slots_majority_full"].as_u64().filter(|&slots| slots > 0).map(|slots| {
+        format!("WARNING: strong writes fail in {slots} of 16384 slots, because too few replicas have disk space\n")
+    });
+    slots.into_iter().chain(full).chain(nodes).collect()
 }
 
 /// Names the members whose settings are not in effect yet.
@@ -488,6 +511,9 @@ fn plan(reply: &Value) -> String {
     if let Some(wanted) = reply["replicas_wanted"].as_u64().filter(|&wanted| wanted > after) {
         out +=
             &format!("\nkeys will have {wanted} replicas once there are {wanted} members on distinct hosts");
+    }
+    if let Some(full) = marked(nodes, "lacks_space") {
+        out += &format!("\nWARNING: the change cannot finish until there is free disk space on {full}");
     }
     let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {

@@ -83,7 +83,7 @@ pub fn wrong_number(name: &str) -> String {
     std::format!("ERR wrong number of arguments for '{name}' command")
 }
 
-fn owned(words: &[&[u8]]) -> Vec<Bytes> {
+pub fn owned(words: &[&[u8]]) -> Vec<Bytes> {
     words.iter().map(|word| Bytes::new(word)).collect()
 }
 

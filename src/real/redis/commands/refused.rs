@@ -21,6 +21,16 @@ pub const TABLE: &[Refusal] = &[
         instead: "write without the condition, or use SET with NX on a key that begins with strong:",
     },
     Refusal {
+        names: &["DELEX", "DELIFEQ", "DIGEST"],
+        why: "belongs to the comparisons by value in newer servers",
+        instead: "use KV.CAS, KV.CAD or EVAL with a key that begins with strong:",
+    },
+    Refusal {
+        names: &["MSETEX", "HGETDEL"],
+        why: "promises to combine several commands atomically",
+        instead: "pipeline SET with EX, or HMGET and HDEL",
+    },
+    Refusal {
         names: &["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"],
         why: "involves Redis functions or read-only scripts",
         instead: "use EVAL with a key that begins with strong:",

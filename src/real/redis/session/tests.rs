@@ -1,5 +1,6 @@
 //! Session tests. Each test plays the role of the node.
 
+mod deferred;
 mod strong;
 
 use super::*;
@@ -127,20 +128,6 @@ fn large_requests_are_spread_over_several_batches() {
     let sizes: Vec<usize> =
         batches((0..5).map(set).collect::<String>().as_bytes()).iter().map(Vec::len).collect();
     assert_eq!(sizes, [2, 2, 1]);
-}
-
-#[test]
-fn a_read_waits_only_for_earlier_writes_to_its_key() {
-    let mut bench = Bench::new();
-    let input = b"SET k v\r\nGET other\r\nGET k\r\n";
-    let used = bench.session.feed(input, 0);
-    assert_eq!(used, 20);
-    let asked = bench.asked();
-    assert_eq!(asked.len(), 2);
-    assert_eq!(bench.session.feed(&input[used..], 0), 0);
-    bench.session.answer(vec![(asked[0].1.origin, Answer::Outcome(Outcome::Rejected(Rejection::Stopping)))]);
-    assert_eq!(bench.session.feed(&input[used..], 0), 7);
-    assert_eq!(bench.asked().len(), 1);
 }
 
 #[test]
@@ -457,14 +444,15 @@ async fn commands_that_keep_many_values_in_memory_do_not_run_together() {
 async fn a_command_with_several_steps_keeps_its_place_and_its_keys() {
     let mut bench = Bench::new();
     let input = b"KV.DEFAULTS R one W all\r\nKV.WITH R 2 DO GETSET k w\r\nPING\r\nGET k\r\n";
-    let used = bench.session.feed(input, 0);
-    assert_eq!(used, input.len() - 7, "the read of the same key must wait");
+    bench.session.feed(input, 0);
+    assert_eq!(bench.session.open, 1, "the read of the same key must wait");
     bench.output();
     assert_eq!(bench.next().await, "k".into());
     assert_eq!(bench.next().await, "k".into());
     bench.hear().await;
     assert_eq!(bench.output(), "$1\r\nv\r\n+PONG\r\n");
-    assert_eq!(bench.session.feed(&input[used..], 0), 7);
+    bench.session.feed(b"", 0);
+    assert_eq!(bench.asked().len(), 1);
 }
 
 #[tokio::test]
@@ -486,7 +474,8 @@ async fn the_steps_of_a_command_inherit_its_options() {
 async fn a_transaction_runs_in_order_at_exec() {
     let mut bench = Bench::new();
     let input = b"MULTI\r\nSET b v\r\nGET a\r\nINCR b\r\nPING\r\nEXEC\r\nGET b\r\n";
-    assert_eq!(bench.session.feed(input, 0), input.len() - 7, "the read must wait for the transaction");
+    bench.session.feed(input, 0);
+    assert_eq!(bench.session.open, 1, "the read must wait for the transaction");
     assert_eq!(bench.output(), "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n");
     let keys = [bench.next().await, bench.next().await, bench.next().await];
     assert_eq!(keys, ["b", "a", "b"].map(Bytes::from));
@@ -675,8 +664,9 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
 
 #[tokio::test]
 async fn a_pipelined_read_does_not_overtake_watch() {
-    let input = b"WATCH strong:k\r\nGET strong:k\r\n";
-    assert_eq!(Bench::new().session.feed(input, 0), 16);
+    let mut bench = Bench::new();
+    bench.session.feed(b"WATCH strong:k\r\nGET strong:k\r\n", 0);
+    assert_eq!(bench.session.open, 1);
 }
 
 #[tokio::test]
@@ -738,12 +728,11 @@ fn every_command_is_counted_once_and_the_last_one_is_listed() {
     // The write has to wait for the read, so it is parsed twice.
     let input = b"PING\r\n\r\nNOSUCH\r\nGET k\r\nSET k 2\r\n";
     let used = bench.session.feed(input, 0);
-    assert_eq!((used, bench.session.feed(&input[used..], 0)), (input.len() - 9, 0));
     let count = |bench: &Bench| bench.session.server.traffic.commands.get();
-    assert_eq!(count(&bench), 3);
+    assert_eq!(count(&bench), 4);
     let (_, ticket) = bench.asked().pop().expect("the read");
     bench.deliver(ticket, "");
-    assert_eq!((bench.session.feed(&input[used..], 0), count(&bench)), (9, 4));
+    assert_eq!((bench.session.feed(&input[used..], 0), count(&bench)), (0, 4));
     let mut bench = Bench::new();
     bench.session.feed(b"HELLO 3\r\nGET secret\r\nclient info\r\n", 0);
     let (_, ticket) = bench.asked().pop().expect("the read");

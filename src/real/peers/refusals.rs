@@ -1,0 +1,75 @@
+//! [`Refusals`]: the peers that are running but reject this node, for example because the secrets differ.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::string::String;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::base::id::Address;
+
+/// The results of the links' latest connection attempts. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct Refusals(Arc<Mutex<Attempts>>);
+
+#[derive(Debug, Default)]
+struct Attempts {
+    reasons: BTreeMap<String, String>,
+    accepted_by: BTreeSet<String>,
+}
+
+impl Refusals {
+    fn attempts(&self) -> MutexGuard<'_, Attempts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn note_refused(&self, address: &str, reason: String) {
+        self.attempts().reasons.insert(address.into(), reason);
+    }
+
+    pub fn note_connected(&self, address: &str) {
+        self.forget(address);
+        self.attempts().accepted_by.insert(address.into());
+    }
+
+    pub fn forget(&self, address: &str) {
+        let mut attempts = self.attempts();
+        attempts.reasons.remove(address);
+        attempts.accepted_by.remove(address);
+    }
+
+    /// Returns the reason for each address that refuses this node.
+    pub fn reasons(&self) -> BTreeMap<String, String> {
+        self.attempts().reasons.clone()
+    }
+
+    /// Returns whether a node refuses this one's credentials and none accepts them, apart from the process's `own`
+    /// members. A firewall or another kind of server does not count.
+    pub fn is_shut_out(&self, own: &[Address]) -> bool {
+        let attempts = self.attempts();
+        attempts.accepted_by.iter().all(|peer| own.iter().any(|own| *own.0 == **peer))
+            && attempts
+                .reasons
+                .values()
+                .any(|reason| reason.contains("secret") || reason.contains("certificate"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::real::peers::greeting::Refusal;
+    use std::string::ToString;
+
+    #[test]
+    fn a_node_is_shut_out_only_while_peers_refuse_it_and_none_has_accepted_it() {
+        let (refusals, own) = (Refusals::default(), [Address("own:2".into())]);
+        refusals.note_connected("own:2");
+        refusals.note_refused("web:80", Refusal::Protocol.to_string());
+        assert!(!refusals.is_shut_out(&own));
+        refusals.note_refused("a:1", Refusal::Secrets.to_string());
+        assert!(refusals.is_shut_out(&own));
+        refusals.note_connected("b:1");
+        assert!(!refusals.is_shut_out(&own));
+        refusals.note_connected("a:1");
+        assert!(refusals.reasons().keys().eq(["web:80"]));
+    }
+}
