@@ -1,6 +1,6 @@
-//! Runs a script in a fresh Lua state. The `string`, `table` and `math` libraries are available, as are `redis.call`,
-//! `redis.pcall`, `redis.error_reply`, `redis.status_reply` and `redis.sha1hex`. Scripts have no access to files,
-//! and their memory use, instruction count and running time are limited.
+//! Runs a script in a fresh Lua state. The `string`, `table`, `math` and `cjson` libraries are available, as are
+//! `redis.call`, `redis.pcall`, `redis.error_reply`, `redis.status_reply` and `redis.sha1hex`. Scripts have no access
+//! to files, and their memory use, instruction count and running time are limited.
 
 use std::cell::{Cell, RefCell};
 use std::format;
@@ -19,7 +19,7 @@ use crate::base::bytes::Bytes;
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::resp::Value;
 use crate::real::redis::script::scripts::sha1_hex;
-use crate::real::redis::script::work;
+use crate::real::redis::script::{json, work};
 
 const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
@@ -33,28 +33,60 @@ const DEPTH_MAX: usize = 8;
 /// The script flags that concern only restrictions that this server does not have.
 const HARMLESS_FLAGS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 /// These functions are removed from the base library because they could read files, write to the node's output, load
-/// bytecode (which Lua does not verify) or bypass the instruction limit. (Exceeding the limit raises an error that
-/// `pcall` could catch, and the limit does not apply to coroutines or finalisers.)
-const REMOVED: [&str; 9] =
-    ["dofile", "loadfile", "load", "loadstring", "print", "pcall", "xpcall", "coroutine", "newproxy"];
+/// bytecode (which Lua does not verify), reach the thread's own globals or bypass the instruction limit. (The limit
+/// does not apply to coroutines, to finalisers, or to the handler that `xpcall` runs when the limit is reached.)
+const REMOVED: [&str; 10] = [
+    "dofile",
+    "loadfile",
+    "load",
+    "loadstring",
+    "print",
+    "getfenv",
+    "setfenv",
+    "xpcall",
+    "coroutine",
+    "newproxy",
+];
+/// Makes `pcall` return errors as strings, as in Redis. A script cannot catch the watchdog's error, because the call to
+/// `finish` raises it again.
+const PCALL: &str = "local raw, type, describe = pcall, type, ...
+    local function finish(is_ok, ...)
+        if is_ok then return true, ... end
+        local cause = describe((...))
+        return false, type(cause) == 'table' and type(cause.err) == 'string' and cause.err or cause
+    end
+    pcall = function(...) return finish(raw(...)) end";
 
 /// Runs `code` on `one`, a mutable copy of a register, and returns the reply.
 pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, String> {
     execute(code, args, one).map_err(|error| {
-        let text = match &error {
-            Error::CallbackError { cause, .. } => cause.to_string(),
-            error => error.to_string(),
-        };
-        let text = text.lines().next().unwrap_or_default();
+        let text = message(&error);
         if let Some(text) = text.strip_prefix("syntax error: ") {
             return format!("ERR Error compiling script (new function): {text}");
         }
-        let text = text.strip_prefix("runtime error: ").unwrap_or(text);
         // Command errors already start with an error code, so they are not prefixed with `ERR`.
         let has_code =
             text.split(' ').next().is_some_and(|word| word.len() > 2 && word == word.to_uppercase());
-        if has_code { text.to_string() } else { format!("ERR {text}") }
+        if has_code { text } else { format!("ERR {text}") }
     })?
+}
+
+/// Returns an error's text without the stack trace.
+fn message(error: &Error) -> String {
+    let text = match error {
+        Error::CallbackError { cause, .. } => cause.to_string(),
+        error => error.to_string(),
+    };
+    let text = text.lines().next().unwrap_or_default();
+    text.strip_prefix("runtime error: ").unwrap_or(text).into()
+}
+
+/// Converts an error that Rust code has raised to a string. Other errors stay as they are.
+fn describe(lua: &Lua, cause: LuaValue) -> mlua::Result<LuaValue> {
+    let LuaValue::Error(error) = cause else { return Ok(cause) };
+    // Earlier errors hold memory that Lua does not count, so it would not collect them in time.
+    lua.gc_collect()?;
+    lua.create_string(message(&error)).map(LuaValue::String)
 }
 
 /// The inner error is one that the script raised as a table. It reaches the client unchanged.
@@ -65,6 +97,8 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
     work::limit(&lua)?;
     let globals = lua.globals();
     let pcall: Function = globals.get("pcall")?;
+    lua.load(PCALL).set_name("=library").call::<()>(lua.create_function(describe)?)?;
+    globals.set("cjson", json::library(&lua, Instant::now() + TIME_MAX)?)?;
     REMOVED.iter().try_for_each(|name| globals.set(*name, LuaValue::Nil))?;
     globals.set("KEYS", lua.create_sequence_from([lua.create_string(&*one.key)?])?)?;
     let args: mlua::Result<Vec<_>> = args.iter().map(|arg| lua.create_string(&**arg)).collect();
@@ -85,6 +119,8 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
     }
     globals.set("redis", &redis)?;
     protect(&globals, &lua)?;
+    // A stack trace searches the thread's globals for function names. That takes minutes if a script can fill them.
+    lua.set_globals(lua.create_table()?)?;
     let one = RefCell::new(one);
     let call = &|words: Variadic<LuaValue>| -> Result<Value, String> {
         let mut room = Room::default();
@@ -101,6 +137,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
             .load(without_shebang(code)?)
             .set_mode(ChunkMode::Text)
             .set_name("=user_script")
+            .set_environment(globals)
             .into_function()?;
         // An error that is not caught inside Lua would lose the contents of a table such as `{err = "..."}`.
         match pcall.call(script)? {
@@ -294,7 +331,12 @@ mod tests {
     fn a_script_that_fails_or_exceeds_a_limit_returns_an_error() {
         for (code, told) in [
             ("while true do end", "more than 1000000 instructions"),
-            ("while true do pcall(function() while true do end end) end", "pcall"),
+            ("while true do pcall(function() while true do end end) end", "instructions"),
+            ("pcall(pcall, function() while true do end end)", "instructions"),
+            ("local t = {} t[1] = t return cjson.encode(t)", "excessive nesting"),
+            ("local s = ('x'):rep(1e6) return cjson.encode({s, s})", "1048576 bytes"),
+            ("return cjson.encode('\\255')", "UTF-8"),
+            ("return cjson.decode(('['):rep(1e5))", "recursion limit"),
             ("coroutine.wrap(function() while true do end end)()", "coroutine"),
             ("\u{1b}Lua bytecode", "binary chunk"),
             ("local t = {} for i = 1, 1e4 do t[i] = ('x'):rep(1e5) .. i end", "memory"),
@@ -333,6 +375,26 @@ mod tests {
             let error = eval(code, Some("text"), &[]).0.expect_err(code);
             assert!(error.contains(told), "{code}: {error}");
         }
+    }
+
+    #[test]
+    fn the_deepest_value_that_can_be_encoded_can_be_decoded() {
+        let code = "local t = {} while pcall(cjson.encode, {t}) do t = {t} end
+                    return #cjson.encode(cjson.decode(cjson.encode(t))) / 2";
+        assert_eq!(eval(code, None, &[]).0, Ok(Value::Integer(127)));
+    }
+
+    #[test]
+    fn a_library_call_is_checked_even_at_the_recursion_limit() {
+        let code = "local p = ('a*'):rep(1e5) local function f() pcall(f) string.find(1, p) end f()";
+        assert!(eval(code, None, &[]).0.is_err());
+    }
+
+    #[test]
+    fn a_script_cannot_slow_down_stack_traces() {
+        let code = "local t = {} for i = 1, 1e4 do t['k' .. i] = 1 rawset(_G, 'g' .. i, t) end
+                    pcall(cjson.decode, 'x') return 1";
+        assert_eq!(eval(code, None, &[]).0, Ok(Value::Integer(1)));
     }
 
     #[test]

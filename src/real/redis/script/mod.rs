@@ -3,6 +3,7 @@
 //! the revision that the script saw. If another client has modified the register in the meantime, the script is rerun.
 //! Either all of a script's changes take effect or none do, and no other client sees an intermediate state.
 
+pub mod json;
 pub mod lua;
 pub mod pattern;
 pub mod scripts;

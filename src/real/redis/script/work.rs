@@ -4,6 +4,7 @@
 //! calls run practically for ever, and others crash the process: the pattern matcher recurses without limit, and
 //! `unpack` overflows an integer (CVE-2025-46817). Each such call is therefore checked before it starts.
 
+use std::cell::Cell;
 use std::format;
 use std::string::String;
 
@@ -54,7 +55,9 @@ pub fn limit(lua: &Lua) -> mlua::Result<()> {
     let check = lua.create_function(|lua, (number, values): (usize, Variadic<LuaValue>)| {
         let (_, name, check) = CHECKED[number];
         let refusal = || Error::runtime(format!("'{name}' would take too long: use smaller arguments"));
-        check(&Args { lua, values: &values }).then_some(()).ok_or_else(refusal)
+        let args = Args { lua, values: &values, failure: Cell::new(None) };
+        let verdict = check(&args).then_some(()).ok_or_else(refusal);
+        args.failure.take().map_or(verdict, Err)
     })?;
     let wrap = |(number, (library, name, _)): (usize, &(&str, &str, Check))| {
         format!(
@@ -70,15 +73,21 @@ pub fn limit(lua: &Lua) -> mlua::Result<()> {
 struct Args<'a> {
     lua: &'a Lua,
     values: &'a [LuaValue],
+    /// The error from inspecting an argument. That can fail near Lua's limits while the call itself would still run.
+    failure: Cell<Option<Error>>,
 }
 
 impl Args<'_> {
+    fn inspected<T>(&self, result: mlua::Result<T>) -> Option<T> {
+        result.map_err(|error| self.failure.set(Some(error))).ok()
+    }
+
     fn number(&self, place: usize) -> Option<f64> {
-        self.lua.coerce_number(self.values.get(place)?.clone()).ok()?
+        self.inspected(self.lua.coerce_number(self.values.get(place)?.clone()))?
     }
 
     fn text(&self, place: usize) -> Option<LuaString> {
-        self.lua.coerce_string(self.values.get(place)?.clone()).ok()?
+        self.inspected(self.lua.coerce_string(self.values.get(place)?.clone()))?
     }
 
     /// Returns whether the table in the first argument, if any, and the numbers at `places` are small. NaN is not.
@@ -93,7 +102,7 @@ impl Args<'_> {
         let Some((table, from)) = self.values.first().and_then(LuaValue::as_table).zip(self.number(1)) else {
             return self.are_small(&[1]);
         };
-        let is_hole = |&at: &i64| matches!(table.raw_get(at), Ok(LuaValue::Nil));
+        let is_hole = |&at: &i64| matches!(self.inspected(table.raw_get(at)), None | Some(LuaValue::Nil));
         self.are_small(&[1])
             && (from as i64..=table.raw_len() as i64).filter(is_hole).nth(HOLES_MAX).is_none()
     }
