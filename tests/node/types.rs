@@ -92,6 +92,18 @@ fn concurrent_increments_through_all_nodes_return_consecutive_numbers() {
 }
 
 #[test]
+fn a_client_gets_one_if_all_replicas_restart_an_expired_counter_at_once() {
+    let mut table = Table::new(3);
+    table.request(1, count("hits", 5));
+    table.request(1, edit("hits", None, Update::Expire(Some(kvsim::base::time::WallTime(1)))));
+    // A zoned level lets each replica coordinate, as happens when nodes disagree about which replica responds.
+    let tags = [1, 2, 3].map(|node| table.ask(node, at(count("hits", 1), Level::LocalQuorum)));
+    table.deliver();
+    assert_eq!(tags.map(|tag| result(table.replies.remove(&tag))), [1; 3]);
+    assert_eq!(result(table.request(1, count("hits", 1))), 4);
+}
+
+#[test]
 fn an_expiry_time_finds_a_counter_that_has_not_reached_its_replica_yet() {
     let (mut table, replicas) = split("hits");
     assert_eq!(result(table.request(replicas[0], count("hits", 1))), 1);

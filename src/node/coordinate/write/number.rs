@@ -42,6 +42,8 @@ pub struct Numbered {
     pub result: i64,
     /// Whether the request is a retry of a write that already has a dot and is already stored on this node.
     pub again: bool,
+    /// Whether the write is an edit that starts an expired key afresh. The node has queried the other replicas first.
+    pub restarts: bool,
     /// The earlier edits of the [group](super::group) that ends with this one.
     pub earlier: Vec<Numbered>,
 }
@@ -297,7 +299,10 @@ pub fn number_again(
     let mut seen = if first.seen.is_valid() { first.seen.clone() } else { Clock::EMPTY };
     seen.join(&met);
     seen.record_after(&before_clock, dot);
-    Ok(Some((Numbered { siblings, dot, seen, result: 0, again: false, earlier: Vec::new() }, position)))
+    Ok(Some((
+        Numbered { siblings, dot, seen, result: 0, again: false, restarts: false, earlier: Vec::new() },
+        position,
+    )))
 }
 
 /// Reports a failure of the local store and returns the rejection for the client. The write has had no effect.
@@ -339,8 +344,7 @@ fn number<V: Value>(
     };
     let actor = numbering.replace_exhausted_guest(actor, before.clock(), seen.as_ref());
     let stamp = numbering.stamp(before.last_stamp(), ctx);
-    let above = numbering.base_for(before.clock(), actor);
-    let write = Write { actor, above, stamp, id: request.id };
+    let write = Write { actor, above: numbering.base_for(before.clock(), actor), stamp, id: request.id };
     let ((mut siblings, dot), result) = match &request.command {
         Command::Edit { edits } => {
             let mut siblings = before.to_owned();
@@ -382,7 +386,12 @@ fn number<V: Value>(
         Command::Edit { edits } => Clock::of_run(dot, edits.len()),
         _ => with_write(seen.unwrap_or_else(|| before.clock().clone()), before, dot),
     };
-    Ok(Some(Numbered { siblings, dot, seen, result, again: false, earlier: Vec::new() }))
+    let restarts = restarts(&request.command, before, ctx.now.wall);
+    Ok(Some(Numbered { siblings, dot, seen, result, again: false, restarts, earlier: Vec::new() }))
+}
+
+fn restarts<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
+    matches!(command, Command::Edit { .. }) && held.has_expired_data(now) && !held.exists(now)
 }
 
 /// Chooses the actor for a write. Returns `None` if the node must query the other replicas first.
@@ -457,7 +466,7 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
-    Numbered { siblings, dot, seen, result, again: true, earlier: Vec::new() }
+    Numbered { siblings, dot, seen, result, again: true, restarts: false, earlier: Vec::new() }
 }
 
 /// Calls `choose` to pick the actor for a new write to a key, and calls it again if the actor is [retired](is_retired).
