@@ -161,7 +161,7 @@ impl Hints {
             ctx.fact(Fact::DamageRefused);
             return ctx.send(from, Message::Fetched { op, held: Held::Refused });
         };
-        let waits = !kept.is_empty() && replica.store.appended() > replica.store.engine.durable();
+        let waits = !kept.is_empty() && replica.store.unsynced_hints.contains(key);
         let reply = Message::Fetched { op, held: Held::Hints(Arc::new(kept)) };
         if waits {
             replica.reply_when_durable(replica.store.appended(), from, reply);

@@ -43,6 +43,8 @@ fn a_read_waits_for_a_sync_only_if_it_returns_a_hint_that_is_not_on_disk_yet() {
     assert!(is_answered_at_once(&mut bench, &Bytes::from("another key")));
     assert!(!is_answered_at_once(&mut bench, &key));
     assert!(matches!(bench.sync()[..], [_, (PEER, Message::Fetched { .. })]));
+    let write = |replica: &mut Replica, ctx: &mut Context| replica.merge(&"other".into(), &written("v"), ctx);
+    bench.act(write).expect("the disk works");
     assert!(is_answered_at_once(&mut bench, &key));
 }
 

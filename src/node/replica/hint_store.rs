@@ -111,6 +111,7 @@ pub fn save(
             return Err(StoreError::TooLarge);
         }
         let (bytes, position) = store.write(engine_key, &hint, disk)?;
+        store.unsynced_hints.insert(Bytes::new(key), position);
         Ok(Saved { bytes: engine_key.len() + bytes, since: hint.since, position })
     })
 }
@@ -125,6 +126,7 @@ pub fn replace(
 ) -> Result<Saved, StoreError> {
     store.with_key(hint_key(target, key), |store, engine_key| {
         let (bytes, position) = store.write(engine_key, &StoredHint { since: LASTING, siblings }, disk)?;
+        store.unsynced_hints.insert(Bytes::new(key), position);
         Ok(Saved { bytes: engine_key.len() + bytes, since: LASTING, position })
     })
 }

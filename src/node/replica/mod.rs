@@ -22,6 +22,7 @@ pub mod queue;
 pub mod saved_trees;
 pub mod store;
 pub mod surplus;
+pub mod unsynced;
 pub mod votes;
 
 use alloc::sync::Arc;

@@ -1,16 +1,14 @@
 //! This node's stored sibling sets and the Merkle forest that summarises them.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{BorrowDecode, Encode};
 use crate::base::id::Slot;
-use crate::base::invariant::{Broken, holds};
+use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
-use crate::base::map::Map;
 use crate::base::recent::Recent;
 use crate::base::time::WallTime;
 use crate::causal::ballot::RegisterBallot;
@@ -21,8 +19,8 @@ use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::ingest::Ingestion;
 use crate::node::replica::keyspace;
-use crate::node::replica::queue::in_log_order;
 use crate::node::replica::saved_trees::SavedTrees;
+use crate::node::replica::unsynced::Unsynced;
 use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
 use crate::repair::refetch::Place;
@@ -62,10 +60,8 @@ pub struct Store {
     pub(in crate::node) fence: FenceState,
     /// The most recently read [promise records](crate::node::replica::promises).
     pub(in crate::node) promises: Recent<Bytes, Option<Promise>>,
-    /// The keys whose latest state is not yet durable, each with the log position of that state.
-    unsynced: Map<Bytes, Position>,
-    /// The keys of `unsynced` in log order, each with its position. A key written more than once has multiple entries.
-    syncing: VecDeque<(Position, Bytes)>,
+    unsynced: Unsynced,
+    pub(in crate::node) unsynced_hints: Unsynced,
     /// The position of the latest durable write of a key or of a sweep's floor since startup.
     last_durable: Option<Position>,
     scratch: Scratch,
@@ -255,10 +251,9 @@ impl Store {
     fn over(mut engine: Engine, disk: &mut dyn Disk) -> Store {
         engine.look_again(disk);
         let floor = Floor::load(&mut engine, disk);
-        let (forest, unsynced, syncing) = (Forest::default(), Map::default(), VecDeque::new());
         Store {
             engine,
-            forest,
+            forest: Forest::default(),
             saved: SavedTrees::default(),
             ingestion: Ingestion::default(),
             uncounted: Some(Place::default()),
@@ -269,8 +264,8 @@ impl Store {
             floor,
             fence: FenceState::default(),
             promises: Recent::default(),
-            unsynced,
-            syncing,
+            unsynced: Unsynced::default(),
+            unsynced_hints: Unsynced::default(),
             last_durable: None,
             scratch: Scratch::default(),
         }
@@ -384,20 +379,15 @@ impl Store {
 
     /// Records that the log is durable up to `durable`.
     pub fn note_durable(&mut self, durable: Position) {
-        while let Some((written, key)) = self.syncing.pop_front_if(|entry| entry.0 <= durable) {
-            self.last_durable = Some(written);
-            // A key that has since been rewritten must wait for its later position.
-            if self.unsynced.get(&key).is_some_and(|&position| position <= durable) {
-                self.unsynced.remove(&key);
-            }
-        }
-        assert!(self.syncing.len() >= self.unsynced.len(), "every unsynced key should have a log position");
+        self.last_durable = self.unsynced.note_durable(durable).or(self.last_durable);
+        self.unsynced_hints.note_durable(durable);
     }
 
     /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
-        holds(self.syncing.len() >= self.unsynced.len(), "every unsynced key has a position to wait for")?;
-        in_log_order(&self.syncing, self.engine.durable(), self.engine.appended())
+        let (durable, appended) = (self.engine.durable(), self.engine.appended());
+        self.unsynced.invariants(durable, appended)?;
+        self.unsynced_hints.invariants(durable, appended)
     }
 
     /// Rejects a write other than a delete while the disk is [short of space](Engine::is_short_of_space). `news` is the
@@ -435,7 +425,6 @@ impl Store {
         }
         self.update_tree(slot, key, before.fingerprint, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
-        self.syncing.push_back((position, key.clone()));
         Ok(position)
     }
 
