@@ -3,7 +3,7 @@
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::{NodeId, RequestId};
 use kvsim::base::limits::EDITS_MAX;
-use kvsim::base::time::Duration;
+use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::types::edit::{Edit, Update};
 use kvsim::causal::types::part::{Holds, Kind};
 use kvsim::causal::types::view::{Leaf, View};
@@ -95,7 +95,7 @@ fn concurrent_increments_through_all_nodes_return_consecutive_numbers() {
 fn a_client_gets_one_if_all_replicas_restart_an_expired_counter_at_once() {
     let mut table = Table::new(3);
     table.request(1, count("hits", 5));
-    table.request(1, edit("hits", None, Update::Expire(Some(kvsim::base::time::WallTime(1)))));
+    table.request(1, edit("hits", None, Update::Expire(Some(WallTime(1)))));
     // A zoned level lets each replica coordinate, as happens when nodes disagree about which replica responds.
     let tags = [1, 2, 3].map(|node| table.ask(node, at(count("hits", 1), Level::LocalQuorum)));
     table.deliver();
@@ -104,11 +104,31 @@ fn a_client_gets_one_if_all_replicas_restart_an_expired_counter_at_once() {
 }
 
 #[test]
+fn a_replica_that_has_missed_a_counters_new_window_does_not_count_from_zero() {
+    let mut table = Table::new(3);
+    let stale = table.replicas("hits").0[2];
+    let (other, expire) = (stale % 3 + 1, |at| edit("hits", None, Update::Expire(Some(WallTime(at)))));
+    table.request(other, count("hits", 5));
+    table.request(other, expire(1));
+    table.partition(&[stale]);
+    for request in [count("hits", 50), expire(u64::MAX)] {
+        table.ask(other, request);
+        table.advance(Duration::from_millis(150));
+    }
+    // The replica's query is lost, but its write gets through.
+    let tag = table.ask(stale, at(count("hits", 1), Level::LocalQuorum));
+    table.deliver();
+    table.heal();
+    table.advance(Duration::from_millis(300));
+    assert_eq!(result(table.replies.remove(&tag)), 51);
+}
+
+#[test]
 fn an_expiry_time_finds_a_counter_that_has_not_reached_its_replica_yet() {
     let (mut table, replicas) = split("hits");
     assert_eq!(result(table.request(replicas[0], count("hits", 1))), 1);
     table.heal();
-    let until = Some(kvsim::base::time::WallTime(u64::MAX));
+    let until = Some(WallTime(u64::MAX));
     assert_eq!(result(table.request(replicas[2], edit("hits", None, Update::Expire(until)))), 1);
 }
 

@@ -160,11 +160,7 @@ impl Writes {
         ctx.out.facts.extend((actor.is_spare() && !numbered.again).then_some(Fact::SpareActorUsed));
         let tally = WriteTally::new(replicas, demands, counting(consistency), ctx.me(), record);
         let (bytes, earlier) = (numbered.siblings.value_bytes(), core::mem::take(&mut numbered.earlier));
-        let restarts = earlier.first().unwrap_or(&numbered).restarts;
         let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, replica, ctx);
-        if restarts && consistency.sloppy {
-            self.keep_result(op);
-        }
         self.take_along(op, earlier, ops, ctx);
         self.groups.note(op, (request, consistency), bytes, ctx);
         let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
@@ -173,12 +169,6 @@ impl Writes {
             self.on_stored(op, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
         }
         Ok(())
-    }
-
-    /// Leaves concurrent increments out of an edit's result. A rate limiter sets an expiry time only when `INCR`
-    /// returns 1. If two replicas restarted its counter and counted each other's increments, it would never expire.
-    fn keep_result(&mut self, op: OpId) {
-        self.open.get_mut(&op).expect("the write has just been opened").kind = WriteKind::Edit;
     }
 
     /// Hands a new write on to each of the `followers` whose edit it contains. The write ends up with the last edit of
@@ -322,6 +312,7 @@ impl Writes {
             dot: numbered.dot,
             seen: numbered.seen,
             result: numbered.result,
+            restart: numbered.restart,
             id: request.id,
             source,
             kind,

@@ -42,8 +42,8 @@ pub struct Numbered {
     pub result: i64,
     /// Whether the request is a retry of a write that already has a dot and is already stored on this node.
     pub again: bool,
-    /// Whether the write is an edit that starts an expired key afresh. The node has queried the other replicas first.
-    pub restarts: bool,
+    /// The dot of this edit, or of the first one in its group, if that edit has restarted an expired counter.
+    pub restart: Option<Dot>,
     /// The earlier edits of the [group](super::group) that ends with this one.
     pub earlier: Vec<Numbered>,
 }
@@ -144,6 +144,7 @@ fn store(
             _ => break,
         }
     }
+    numbered.restart = earlier.first().unwrap_or(&numbered).restart;
     numbered.earlier = earlier;
     replica.store.admit(&numbered.siblings).map_err(|error| refuse(error, ctx))?;
     let saved = replica.store.save(&request.key, previous, &numbered.siblings, ctx.disk);
@@ -300,7 +301,7 @@ pub fn number_again(
     seen.join(&met);
     seen.record_after(&before_clock, dot);
     Ok(Some((
-        Numbered { siblings, dot, seen, result: 0, again: false, restarts: false, earlier: Vec::new() },
+        Numbered { siblings, dot, seen, result: 0, again: false, restart: None, earlier: Vec::new() },
         position,
     )))
 }
@@ -386,12 +387,15 @@ fn number<V: Value>(
         Command::Edit { edits } => Clock::of_run(dot, edits.len()),
         _ => with_write(seen.unwrap_or_else(|| before.clock().clone()), before, dot),
     };
-    let restarts = restarts(&request.command, before, ctx.now.wall);
-    Ok(Some(Numbered { siblings, dot, seen, result, again: false, restarts, earlier: Vec::new() }))
+    let restart = restarts_counter(&request.command, before, ctx.now.wall).then_some(dot);
+    Ok(Some(Numbered { siblings, dot, seen, result, again: false, restart, earlier: Vec::new() }))
 }
 
-fn restarts<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
-    matches!(command, Command::Edit { .. }) && held.has_expired_data(now) && !held.exists(now)
+fn restarts_counter<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
+    matches!(command, Command::Edit { .. })
+        && held.has_expired_data(now)
+        && !held.exists(now)
+        && held.parts().iter().any(TypedPart::is_of_counter)
 }
 
 /// Chooses the actor for a write. Returns `None` if the node must query the other replicas first.
@@ -466,7 +470,7 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
-    Numbered { siblings, dot, seen, result, again: true, restarts: false, earlier: Vec::new() }
+    Numbered { siblings, dot, seen, result, again: true, restart: None, earlier: Vec::new() }
 }
 
 /// Calls `choose` to pick the actor for a new write to a key, and calls it again if the actor is [retired](is_retired).

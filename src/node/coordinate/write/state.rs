@@ -12,6 +12,7 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::Edit;
+use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -39,6 +40,8 @@ pub struct WriteOp {
     pub seen: Clock,
     /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
+    /// The dot of the edit that has restarted an expired counter, if any. It may be a rider's.
+    pub restart: Option<Dot>,
     pub id: Option<RequestId>,
     pub source: Source,
     pub kind: WriteKind,
@@ -154,13 +157,26 @@ impl WriteOp {
         self.riders.first().map_or(self.asker, |rider| rider.asker)
     }
 
+    /// Returns the reported data that counts towards the result of the increment `dot`.
+    ///
+    /// A rate limiter sets an expiry time only when `INCR` returns 1. If two nodes restarted its counter and counted
+    /// each other's increments, the counter would never expire again. A sloppy restart therefore ignores the reports,
+    /// unless they show that a client has already set the next expiry time.
+    fn reported_for(&self, dot: Dot) -> Option<&Siblings> {
+        let is_restart = self.consistency.sloppy && self.restart == Some(dot);
+        let is_new_expiry = |part: &TypedPart| {
+            matches!(part.content, PartContent::Expires(_)) && !self.siblings.clock().covers(part.dot)
+        };
+        self.beside.as_deref().filter(|beside| !is_restart || beside.parts().iter().any(is_new_expiry))
+    }
+
     /// Returns a rider's outcome, given that of the write.
     pub fn outcome_for(&self, rider: &Rider, mut outcome: Outcome, cluster: ClusterId) -> Outcome {
         let seal = || context::seal_typed(cluster, &self.key, &rider.seen);
         match &mut outcome {
             Outcome::Written { dot, context, result, .. } => {
                 (*dot, *context) = (rider.dot, rider.asker.context(seal));
-                *result = match (&rider.count, &self.beside) {
+                *result = match (&rider.count, self.reported_for(rider.dot)) {
                     (Some((edit, siblings)), Some(beside)) => siblings.counted_with(beside, rider.dot, edit),
                     _ => rider.result,
                 };
@@ -172,7 +188,7 @@ impl WriteOp {
     }
 
     pub fn written(&self, cluster: ClusterId) -> Outcome {
-        let result = match (&self.kind, &self.beside) {
+        let result = match (&self.kind, self.reported_for(self.dot)) {
             (WriteKind::Count(edit), Some(beside)) => self.siblings.counted_with(beside, self.dot, edit),
             _ => self.result,
         };
