@@ -36,6 +36,7 @@ impl Unsynced {
                 self.latest.remove(&key);
             }
         }
+        assert!(self.writes.len() >= self.latest.len(), "every unsynced key should have a log position");
         last
     }
 
