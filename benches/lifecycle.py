@@ -18,6 +18,7 @@ The environment variable KVNODE specifies the binary (default: target/dist/kvnod
 The script needs `ss`, from iproute2. `crowd` exits with 1 if a command fails.
 """
 import asyncio
+import itertools
 import json
 import os
 import re
@@ -393,8 +394,10 @@ def crowd(seconds=3):
 def pipelines(keys=3000):
     form(3)
     patterns = ["SET @ v", "SET @ v, GET @", "INCR @, EXPIRE @ 99", "DEL @, HSET @ f v, EXPIRE @ 99", "SET same v"]
-    for run, pattern in enumerate(patterns):
+    for run, (is_multi, pattern) in enumerate(itertools.product([False, True], patterns)):
         lines = [line.replace("@", f"{run}:{key}") for key in range(keys) for line in pattern.split(", ")]
+        if is_multi:
+            lines, pattern = ["MULTI", *lines, "EXEC"], f"{pattern} inside MULTI"
         with socket.create_connection(("127.0.0.1", PORT)) as connection:
             began = time.monotonic()
             connection.sendall("\r\n".join([*lines, "QUIT", ""]).encode())

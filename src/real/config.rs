@@ -256,8 +256,9 @@ fn redis(file: &File, syncs: bool) -> Result<Settings, Problem> {
     })?;
     set(&mut redis.transactions, &file.redis.transactions, |field| match field.get_ref().as_str() {
         Some("ordered") => Ok(Transactions::Ordered),
+        Some("pipelined") => Ok(Transactions::Pipelined),
         Some("refused") => Ok(Transactions::Refused),
-        _ => refuse(field, "ordered or refused"),
+        _ => refuse(field, "ordered, pipelined or refused"),
     })?;
     Ok(redis)
 }
@@ -553,7 +554,7 @@ mod tests {
             ("members = 2\nhttp = '127.0.0.1:3'", "2", "2 free ports starting at both `peer` and `http`"),
             ("zone = 7", "7", "a string of 1 to 256 bytes"),
             ("join = 'no'", "'no'", "auto, manual or spare"),
-            ("redis.transactions = true", "true", "ordered or refused"),
+            ("redis.transactions = true", "true", "ordered, pipelined or refused"),
             ("seeds = ['a:1', 'b']", "'b'", "a host and a port, such as \"node1:7379\""),
             ("seeds = ['a:0']", "'a:0'", "a host and a port, such as \"node1:7379\""),
             ("replication.n = 8", "8", "a whole number from 1 to 7"),

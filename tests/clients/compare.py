@@ -23,6 +23,7 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGE = ROOT / "src/manual/redis_differences.md"
 KVNODE = os.environ.get("KVNODE", ROOT / "target/debug/kvnode")
+VERSION = "7.0"  # other versions of Redis have other commands and error messages
 SHOWN_MAX = 100  # the maximum length of a reply in the manual, in characters
 
 Error = collections.namedtuple("Error", "text")
@@ -30,6 +31,8 @@ Status = collections.namedtuple("Status", "text")
 Set = collections.namedtuple("Set", "items")
 Map = collections.namedtuple("Map", "items")
 Line = collections.namedtuple("Line", "text words remark kind")
+
+assigned_ports = set()
 
 
 class Client:
@@ -79,9 +82,14 @@ class Client:
 
 
 def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
+    """Never returns a port twice: the server that got it first may not be listening yet."""
+    while True:
+        with socket.socket() as listener:
+            listener.bind(("127.0.0.1", 0))
+            port = listener.getsockname()[1]
+        if port not in assigned_ports:
+            assigned_ports.add(port)
+            return port
 
 
 class Servers:
@@ -270,10 +278,10 @@ def judge(servers, results, different):
     names = redis.call("COMMAND", "LIST") + node.call("COMMAND", "LIST")
     for name in sorted({name.decode().upper() for name in names}):
         kind = standing(node, name.split("|")[0])[0]
-        arity = redis.call("COMMAND", "INFO", name)[0][1] if kind != "own" else 0
         if kind == "unknown":
             mistakes.append(f"{name} exists in Redis but is neither supported nor refused")
         elif kind == "refused" or "|" in name and name not in tried:
+            arity = redis.call("COMMAND", "INFO", name)[0][1]
             reply = node.call(*name.split("|"), *["x"] * (abs(arity) - 1 - name.count("|")))
             if not isinstance(reply, Error) or not reply.text.startswith("UNSUPPORTED "):
                 mistakes.append(f"{name} is neither in compare.txt nor refused: the reply is {shown(reply)}")
@@ -285,12 +293,10 @@ def judge(servers, results, different):
 
 
 def page(servers, count, different):
-    node, redis = Client(servers.ports["node"]), Client(servers.ports["redis"])
-    version = next(line for line in redis.call("INFO", "server").decode().split() if line.startswith("redis_version"))
-    version = ".".join(version.split(":")[1].split(".")[:2])
+    node = Client(servers.ports["node"])
     text = f"""# Command lines with different replies
 
-`tests/clients/compare.py` sends {count} command lines to Redis {version} and to a node, and writes this page. The lines
+`tests/clients/compare.py` sends {count} command lines to Redis {VERSION} and to a node, and writes this page. The lines
 below get different replies. All other lines get the same replies, including errors. The [Redis commands][redis] page
 lists the refused commands and the differences that a single client cannot observe.
 
@@ -304,6 +310,9 @@ lists the refused commands and the differences that a single client cannot obser
 
 
 def main():
+    found = subprocess.check_output(["redis-server", "--version"], text=True)
+    if f" v={VERSION}." not in found:
+        sys.exit(f"Put Redis {VERSION} first in PATH; Debian 12 and Ubuntu 24.04 have it. Found: {found}")
     with tempfile.TemporaryDirectory() as folder:
         servers = Servers()
         try:

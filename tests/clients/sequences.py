@@ -39,6 +39,11 @@ COMMANDS = {
     "strong": "SET K V NX|XX, SET K V NX PX P, SET K V XX GET, SETNX K V",
 }
 COMMANDS = {kind: [line.split() for line in text.split(",")] for kind, text in COMMANDS.items()}
+# The comparisons of strong keys by value, each under a command that only the servers with that feature know.
+NEWER = {
+    "DELEX": "SET K V IFEQ|IFNE V, SET K V IFEQ|IFNE V GET PX P, DELEX K, DELEX K IFEQ|IFNE V",
+    "DELIFEQ": "SET K V IFEQ V, SET K V IFEQ V GET KEEPTTL, DELIFEQ K V",
+}
 UNORDERED = {"SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "HKEYS", "HVALS"}
 BRIEF_MS = 8  # the longest lifetime of a key that the sequence waits for
 NOW = int(time.time())
@@ -246,6 +251,9 @@ class Cluster:
 def compare(cluster, options):
     """Runs sequences until the time is up or a few have failed. Returns the failures and the totals."""
     failures, totals, seeds = [], collections.Counter(), itertools.count(options.seed)
+    for name, text in NEWER.items():
+        if Client(cluster.redis_port).call("COMMAND", "INFO", name)[0]:
+            COMMANDS["strong"] += [line.split() for line in text.split(",")]
     end = time.monotonic() + options.seconds
     goes_on = lambda: time.monotonic() < end and len(failures) < options.failures
 

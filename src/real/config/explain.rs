@@ -11,7 +11,6 @@ use crate::file::{self, Problem};
 use crate::node::consistency::Options;
 use crate::real::config::environment::USER_SETTINGS;
 use crate::real::config::{CLUSTER, NodeConfig, Overrides, read};
-use crate::real::redis::server::Transactions;
 use crate::real::tls::mutual;
 
 /// The settings with confidential values, which are never shown.
@@ -122,7 +121,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
     let knobs = Options { timeout: None, ..node.consistency.into() };
     let knobs =
         knobs.values().map(|(name, value)| (format!("replication.{name}"), value)).collect::<Vec<_>>();
-    let transactions = if redis.transactions == Transactions::Ordered { "ordered" } else { "refused" };
+    let transactions = format!("{:?}", redis.transactions).to_lowercase();
     let last = [
         ("limits.value_max", node.value_max.to_string()),
         ("limits.request_timeout", node.consistency.timeout.to_string()),
@@ -144,7 +143,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("timing.grow_after", node.grow_after.to_string()),
         ("timing.shrink_after", node.shrink_after.to_string()),
         ("timing.clock_skew_max", node.clock_skew_max.to_string()),
-        ("redis.transactions", transactions.to_owned()),
+        ("redis.transactions", transactions),
     ];
     let named = |(name, value): (&str, String)| (name.to_owned(), value);
     first.into_iter().map(named).chain(knobs).chain(last.into_iter().map(named)).chain(users(table)).collect()

@@ -24,16 +24,17 @@ pub fn command(words: &[&[u8]]) -> Result<Value, String> {
         "COUNT" if words.is_empty() => Ok(Value::Integer(table::all().count() as i64)),
         // A row is far longer than a name, so repeated names could exhaust memory.
         "INFO" | "DOCS" if words.len() > NAMES_MAX => {
-            Err(format!("ERR ask for at most {NAMES_MAX} commands, or name none to get all"))
+            Err(format!("ERR ask for at most {NAMES_MAX} commands at a time"))
         }
         "INFO" if words.is_empty() => command(&[]),
         "INFO" => Ok(Value::Array(words.iter().map(|word| find(word).map_or(Value::Null, row)).collect())),
+        // After this error, `redis-cli` uses its built-in help, which also has syntax hints.
+        "DOCS" if words.is_empty() => {
+            Err("ERR name the commands to describe: COMMAND LIST shows them".into())
+        }
         "DOCS" => {
-            let specs = match words {
-                [] => table::sorted(),
-                _ => words.iter().filter_map(|word| find(word)).collect(),
-            };
-            Ok(Value::Map(specs.into_iter().map(|spec| (name_of(spec), docs(spec))).collect()))
+            let specs = words.iter().filter_map(|word| find(word));
+            Ok(Value::Map(specs.map(|spec| (name_of(spec), docs(spec))).collect()))
         }
         "LIST" => list(words),
         "GETKEYS" if words.len() > 1 => {
@@ -165,5 +166,6 @@ mod tests {
     fn repeated_names_cannot_inflate_a_reply_without_bound() {
         let docs = |count| command(&[&[&b"DOCS"[..]][..], &[&b"GET"[..]].repeat(count)].concat());
         assert!(docs(table::all().count()).is_ok() && docs(NAMES_MAX + 1).is_err());
+        assert!(docs(0).is_err(), "redis-cli would drop its syntax hints");
     }
 }

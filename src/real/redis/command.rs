@@ -25,6 +25,7 @@ use std::sync::Mutex;
 
 use tracing::warn;
 
+use crate::base::limits::VALUE_MAX;
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::refused;
 use crate::real::redis::keys::Touch;
@@ -34,6 +35,10 @@ use crate::real::redis::users::User;
 use crate::real::redis::word::{quoted, upper};
 use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
+
+/// The maximum length of an argument, in bytes. It is above the limits for values and context tokens, so that those can
+/// have their own errors.
+const ARGUMENT_MAX: usize = VALUE_MAX + (64 << 10);
 
 /// Returns the action for `args`, which contains the command name and arguments. If `user` may not run the command, the
 /// action is an error reply. `strong` contains the strong-key prefixes.
@@ -80,6 +85,14 @@ fn admit(action: &Action, user: &User) -> Result<(), String> {
 }
 
 fn run(spec: &Spec, args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Result<Action, String> {
+    if args.iter().any(|arg| arg.len() > ARGUMENT_MAX) {
+        let error = format!(
+            "REJECTED no value can exceed {VALUE_MAX} bytes: split the one in {} '{}'",
+            spec.name,
+            quoted(args[0])
+        );
+        return if spec.name == "WATCH" { Ok(Action::Watch(Err(error))) } else { Err(error) };
+    }
     match (spec.run, spec.name) {
         (Run::Parse(parse), _) => parse(args),
         (Run::ParseStrong(parse), _) => parse(args, strong),
@@ -213,10 +226,27 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_huge_argument_fails_its_command_and_a_watched_transaction() {
+        let huge = "x".repeat(ARGUMENT_MAX + 1);
+        assert!(error(&format!("SET k {huge}")).ends_with("split the one in SET 'k'"));
+        assert!(matches!(of(&format!("WATCH strong:{huge}")), Action::Watch(Err(_))));
+    }
+
+    #[test]
     fn commands_that_require_consensus_are_refused() {
-        for line in
-            ["SET k v NX", "SETNX k v", "MSETNX k v", "HSETNX k f v", "WATCH k", "EVAL s 0", "COPY a b"]
-        {
+        for line in [
+            "SET k v NX",
+            "SETNX k v",
+            "MSETNX k v",
+            "HSETNX k f v",
+            "WATCH k",
+            "EVAL s 0",
+            "COPY a b",
+            "SET k v IFEQ w",
+            "DELIFEQ k v",
+            "DELEX k IFNE v",
+            "DELEX strong:k IFDEQ 0",
+        ] {
             let error = error(line);
             assert!(error.starts_with("UNSUPPORTED "), "{line}: {error}");
             assert!(error.contains(": "), "{line} must suggest an alternative: {error}");

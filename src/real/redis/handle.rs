@@ -36,7 +36,7 @@ use crate::ring::token::slot_of;
 /// not have.
 const ATTEMPTS: usize = 3;
 /// The maximum number of requests that a multi-step command may have in flight.
-const TOGETHER: usize = 64;
+pub const TOGETHER: usize = 64;
 /// The maximum total size of the values that a command or a transaction may read, in bytes. Without this limit, a short
 /// command that names the same key many times could exhaust memory.
 const READ_MAX: usize = 128 << 20;

@@ -10,11 +10,13 @@ use crate::base::time::WallTime;
 use crate::node::request::Expiry;
 use crate::real::host::clock::wall;
 use crate::real::redis::commands::expiry::{self, Conditions};
+use crate::real::redis::commands::strings::SetOptions;
 use crate::real::redis::commands::{server, strings};
+use crate::real::redis::condition::Condition;
 use crate::real::redis::held::Held;
-use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis, rest};
+use crate::real::redis::lifetime::{MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis, rest};
 use crate::real::redis::resp::Value;
-use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
+use crate::real::redis::word::{integer, quoted, upper};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OneKey {
@@ -84,6 +86,9 @@ impl OneKey {
             ("PSETEX", [time, value]) => self.set(value, &[b"PX", time]),
             ("GETSET", [value]) => self.set(value, &[b"GET"]),
             ("DEL" | "UNLINK", _) if is_repeated => Ok(Value::Integer(self.take().is_some().into())),
+            ("DELEX", []) => Ok(self.delete_if(Condition::Exists(true))),
+            ("DELEX", options) => Ok(self.delete_if(Condition::for_delete(options)?)),
+            ("DELIFEQ", [value]) => Ok(self.delete_if(Condition::Equals(value))),
             ("GETDEL", []) => Ok(self.take().map_or(Value::Null, Value::Bulk)),
             ("APPEND", [more]) => self.patch(old.len(), more),
             ("SETRANGE", [offset, []]) => strings::offset(offset).map(|_| Value::Integer(old.len() as i64)),
@@ -127,36 +132,18 @@ impl OneKey {
         self.value.take()
     }
 
+    fn delete_if(&mut self, condition: Condition<'_>) -> Value {
+        Value::Integer((condition.holds(self.value.as_deref()) && self.take().is_some()).into())
+    }
+
     /// Executes `SET` with its options.
-    fn set(&mut self, value: &[u8], mut options: &[&[u8]]) -> Result<Value, String> {
-        let (mut expiry, mut gets, mut exists) = (None, false, None);
-        while let [word, rest @ ..] = options {
-            let set = match word {
-                word if is(word, "GET") => {
-                    gets = true;
-                    rest
-                }
-                word if is(word, "NX") || is(word, "XX") => {
-                    if exists.replace(is(word, "XX")) == Some(is(word, "NX")) {
-                        return Err(SYNTAX.to_owned());
-                    }
-                    rest
-                }
-                _ => {
-                    let (set, rest) = lifetime::option(options, "set", ("KEEPTTL", Expiry::Keep))?;
-                    if expiry.replace(set).is_some() {
-                        return Err(SYNTAX.to_owned());
-                    }
-                    rest
-                }
-            };
-            options = set;
-        }
+    fn set(&mut self, value: &[u8], options: &[&[u8]]) -> Result<Value, String> {
+        let SetOptions { only_if, gets, expiry } = SetOptions::parse(options)?;
         let old = self.shown();
-        if exists.is_some_and(|exists| exists != self.value.is_some()) {
+        if only_if.is_some_and(|condition| !condition.holds(self.value.as_deref())) {
             return Ok(if gets { old } else { Value::Null });
         }
-        self.until = match expiry.unwrap_or_default() {
+        self.until = match expiry {
             Expiry::Never => None,
             Expiry::At(until) => Some(until),
             Expiry::Keep => self.until,
@@ -232,6 +219,14 @@ mod tests {
         assert!(call("EXISTS k other").is_err());
         assert_eq!(call("INCRBYFLOAT k 0.5"), Ok(Value::bulk("1.5")));
         assert_eq!((call("GETEX k PXAT 1"), call("EXISTS k")), (Ok(Value::bulk("1.5")), number(0)));
+        assert_eq!(
+            (call("SET k a IFEQ b"), call("SET k a IFNE b")),
+            (Ok(Value::Null), Ok(Value::Simple("OK")))
+        );
+        assert_eq!((call("DELIFEQ k b"), call("DELEX k IFNE a")), (number(0), number(0)));
+        assert_eq!((call("SET k b IFEQ a GET"), call("DELEX k IFEQ b")), (Ok(Value::bulk("a")), number(1)));
+        assert_eq!(call("DELEX k IFNE a"), number(0));
+        assert!(call("SET k v NX IFEQ a").is_err() && call("DELEX k XX").is_err());
         assert!(call("GET other").is_err() && call("SADD k m").is_err() && call("GET").is_err());
     }
 }

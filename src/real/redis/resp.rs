@@ -13,7 +13,6 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
-use crate::base::limits::VALUE_MAX;
 use crate::real::redis::inline;
 
 /// The maximum number of arguments in a request, including the command name.
@@ -22,9 +21,6 @@ const ARGS_MAX: usize = 1 << 16;
 const ITEM: usize = size_of::<Value>();
 /// The minimum encoded length of an argument, including its header and line endings.
 const ARG_MIN: usize = 6;
-/// The maximum length of an argument, in bytes. This limit is higher than those for values and context tokens, so a
-/// client that sends a slightly oversized value or token gets a specific error instead of being disconnected.
-pub const BULK_MAX: usize = VALUE_MAX + (64 << 10);
 /// The maximum length of a request, in bytes. The limit is generous because caching libraries write thousands of values
 /// in one request.
 pub const REQUEST_MAX: usize = 16 << 20;
@@ -71,13 +67,9 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
             let needed = (at + (count - args.len()) * ARG_MIN).max(input.len() + 1);
             return Ok(Parsed::Incomplete { needed });
         };
-        let length = match usize::try_from(length) {
-            Ok(length) if length <= BULK_MAX => length,
-            Ok(_) => return refuse(&format!("invalid bulk length: no value can exceed {VALUE_MAX} bytes")),
-            Err(_) => return refuse("invalid bulk length"),
-        };
-        let end = start + length;
-        if end + 2 > REQUEST_MAX {
+        let Ok(length) = usize::try_from(length) else { return refuse("invalid bulk length") };
+        let end = start.saturating_add(length);
+        if end > REQUEST_MAX - 2 {
             return refuse(&format!("the request exceeds {REQUEST_MAX} bytes: split it up"));
         }
         let Some(tail) = input.get(end..end + 2) else {
@@ -315,7 +307,7 @@ mod tests {
             "*9999999999999\r\n",
             "*99999999999999999999\r\n",
             "*1\r\n$-1\r\n",
-            "*1\r\n$1114113\r\n",
+            "*1\r\n$16777216\r\n",
             "*1\r\n$9223372036854775807\r\n",
         ] {
             assert!(parse(input.as_bytes(), &mut Vec::new()).is_err(), "{input:?}");
@@ -331,11 +323,11 @@ mod tests {
     fn an_oversized_request_is_rejected_before_it_is_complete() {
         let mut input = b"*17\r\n".to_vec();
         for _ in 0..15 {
-            input.extend_from_slice(format!("${BULK_MAX}\r\n").as_bytes());
-            input.resize(input.len() + BULK_MAX, b'v');
+            input.extend_from_slice(format!("${}\r\n", 1 << 20).as_bytes());
+            input.resize(input.len() + (1 << 20), b'v');
             input.extend_from_slice(b"\r\n");
         }
-        input.extend_from_slice(b"$65536\r\n");
+        input.extend_from_slice(b"$1048576\r\n");
         let long = "the request exceeds 16777216 bytes: split it up";
         assert_eq!(parse(&input, &mut Vec::new()), Err(ProtocolError(long.into())));
     }

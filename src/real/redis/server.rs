@@ -71,12 +71,14 @@ impl Default for Settings {
     }
 }
 
-/// Whether the node accepts transactions.
+/// How the node runs transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transactions {
     /// `EXEC` runs the commands in order, without isolation from other clients.
     #[default]
     Ordered,
+    /// `EXEC` keeps the order only per key, as a pipeline does.
+    Pipelined,
     Refused,
 }
 

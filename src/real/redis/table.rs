@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::vec::Vec;
 
 use crate::real::redis::commands::{
-    cluster, connection, expiry, hashes, keys, numbers, own, scans, scripts, server, sets, strings,
+    cluster, connection, expiry, hashes, keys, migration, numbers, own, scans, scripts, server, sets, strings,
 };
 use crate::real::redis::spec::Spec;
 
@@ -18,6 +18,7 @@ pub const FAMILIES: &[(&str, &[Spec])] = &[
     ("Keys", keys::TABLE),
     ("All keys", scans::TABLE),
     ("Lifetimes", expiry::TABLE),
+    ("Migration", migration::TABLE),
     ("Scripts", scripts::TABLE),
     ("Connection", connection::TABLE),
     ("Server", server::TABLE),

@@ -8,6 +8,8 @@ use std::string::String;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::vec::Vec;
 
+use tokio::task::JoinSet;
+
 use crate::base::bytes::Bytes;
 use crate::node::request::{Outcome, Rejection};
 use crate::real::redis::action::Action;
@@ -15,15 +17,17 @@ use crate::real::redis::budget::Charge;
 use crate::real::redis::change::change;
 use crate::real::redis::command::interpret;
 use crate::real::redis::commands::{hashes, scripts, sets};
-use crate::real::redis::handle::Handle;
+use crate::real::redis::handle::{Handle, TOGETHER};
 use crate::real::redis::keys::{KEY_OVERHEAD, Touch};
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::pending::{REPLY_MAX, fitted};
 use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::reply;
 use crate::real::redis::resp::{self, Value};
+use crate::real::redis::server::Transactions;
 use crate::real::redis::task::Task;
 use crate::real::redis::turns::Turns;
+use crate::real::redis::waves::waves;
 use crate::real::redis::word::{is, quoted};
 use crate::ring::strong::StrongPrefixes;
 
@@ -91,6 +95,21 @@ struct Queued {
     action: Action,
     /// The command's original arguments, kept only if the command accesses keys.
     words: Vec<Bytes>,
+}
+
+impl Queued {
+    async fn run(self, handle: Handle, strong: &StrongPrefixes) -> Value {
+        let words: Vec<&[u8]> = self.words.iter().map(|word| &**word).collect();
+        // A relative expiry time counts from now, not from the time when the command was queued.
+        let action = if words.is_empty() { self.action } else { interpret(&words, &handle.user, strong) };
+        let lanes = match &action {
+            Action::Task(task) => Turns::lanes(&task.touches),
+            _ => BTreeSet::new(),
+        };
+        let (handle, turns) = handle.in_lanes(lanes);
+        let _turns = turns.await;
+        perform(action, &handle).await
+    }
 }
 
 /// An open transaction.
@@ -168,7 +187,7 @@ impl Transaction {
     }
 
     /// Runs the commands and returns all replies. If the commands all access the same register and can be combined,
-    /// they are applied as a single atomic update. Otherwise, they run one at a time and may be interleaved with other
+    /// they are applied as a single atomic update. Otherwise, they run separately and may be interleaved with other
     /// clients' reads and writes.
     ///
     /// Unless the caller holds the turns for all keys, each command takes its own.
@@ -211,28 +230,43 @@ impl Transaction {
                 result => return Ok(result?.map_or(Value::NullArray, Value::Array)),
             }
         }
-        let (mut replies, mut room) = (Vec::with_capacity(self.queue.len()), REPLIES_MAX);
-        for Queued { mut action, words } in self.queue {
-            if !words.is_empty() {
-                // A relative expiry time counts from now, not from the time when the command was queued.
-                action = interpret(
-                    &words.iter().map(|word| &**word).collect::<Vec<_>>(),
-                    &handle.user,
-                    &self.strong,
-                );
-            }
-            let lanes = match &action {
-                Action::Task(task) => Turns::lanes(&task.touches),
-                _ => BTreeSet::new(),
-            };
-            let (step, turns) = handle.for_step().in_lanes(lanes);
-            let _turns = turns.await;
-            let reply = perform(action, &step).await;
-            drop(step);
-            replies.push(kept(reply, &mut room, &charge));
+        let (mut replies, mut room) = (std::vec![Value::Null; self.queue.len()], REPLIES_MAX);
+        let mut record = |(place, reply): (usize, Value)| {
+            replies[place] = kept(reply, &mut room, &charge);
             handle.server.traffic.dequeued.add(1);
+        };
+        if handle.server.settings.transactions == Transactions::Pipelined && !self.has_scripts {
+            self.run_in_waves(&handle, record).await?;
+        } else {
+            for (place, queued) in self.queue.into_iter().enumerate() {
+                record((place, queued.run(handle.for_step(), &self.strong).await));
+            }
         }
         Ok(Value::Array(replies))
+    }
+
+    /// Runs the commands of each [wave](waves) concurrently. Passes each command's place and reply to `record`.
+    async fn run_in_waves(
+        self,
+        handle: &Handle,
+        mut record: impl FnMut((usize, Value)),
+    ) -> Result<(), String> {
+        let waves = waves(self.queue.iter().map(|queued| touches(&queued.action)), &self.strong);
+        let mut commands: Vec<_> = self.queue.into_iter().enumerate().collect();
+        commands.sort_by_key(|(place, _)| waves[*place]);
+        let (mut commands, mut running, mut wave) = (commands.into_iter().peekable(), JoinSet::new(), 0);
+        loop {
+            let depth = handle.server.depth(TOGETHER);
+            while let Some((place, queued)) = commands
+                .next_if(|(place, _)| running.is_empty() || waves[*place] == wave && running.len() < depth)
+            {
+                wave = waves[place];
+                let (step, strong) = (handle.for_step(), self.strong.clone());
+                running.spawn(async move { (place, queued.run(step, &strong).await) });
+            }
+            let Some(ended) = running.join_next().await else { return Ok(()) };
+            record(ended.map_err(|_| "UNKNOWN the transaction was interrupted")?);
+        }
     }
 }
 

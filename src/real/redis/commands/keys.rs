@@ -12,8 +12,9 @@ use crate::node::request::Command;
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
 use crate::real::redis::commands::connection::check_database;
-use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
+use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, atomically};
 use crate::real::redis::commands::{BOTH, wrong_number};
+use crate::real::redis::condition::Condition;
 use crate::real::redis::held::{Content, Held, text_of};
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
@@ -27,6 +28,15 @@ use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 pub const TABLE: &[Spec] = &[
     Spec::new("DEL", -2, "write", ALL, delete).but(BOTH),
     Spec::new("UNLINK", -2, "write fast", ALL, delete).but(BOTH),
+    Spec::strong("DELEX", -2, "write fast", ONE, |args, strong| match args {
+        [_] => delete(args),
+        _ => Condition::for_delete(&args[1..]).and_then(|_| atomically("DELEX", args, strong)),
+    })
+    .differs(
+        "This command comes from Redis 8.4. `IFEQ` and `IFNE` need a strong key; digests are not supported.",
+    ),
+    Spec::strong("DELIFEQ", 3, "write fast", ONE, |args, strong| atomically("DELIFEQ", args, strong))
+        .differs("This command comes from Valkey 9. It needs a strong key."),
     Spec::new("EXISTS", -2, "readonly fast", ALL, exists),
     Spec::new("TOUCH", -2, "readonly fast", ALL, exists),
     Spec::new("TYPE", 2, "readonly fast", ONE, |args| {
@@ -66,6 +76,12 @@ fn type_of(content: &Content) -> &'static str {
     }
 }
 
+pub fn needs_replace(name: &str) -> String {
+    std::format!(
+        "UNSUPPORTED {name} without REPLACE needs a single node to decide whether the key exists: add REPLACE"
+    )
+}
+
 fn copy(args: &[&[u8]]) -> Result<Action, String> {
     let mut replaces = false;
     let mut options = args[2..].iter();
@@ -78,11 +94,7 @@ fn copy(args: &[&[u8]]) -> Result<Action, String> {
     }
     let (from, to) = (Bytes::new(args[0]), Bytes::new(args[1]));
     if !replaces && from != to {
-        return Err(
-            "UNSUPPORTED COPY without REPLACE needs a single node to decide whether the key exists: \
-                    add REPLACE"
-                .to_owned(),
-        );
+        return Err(needs_replace("COPY"));
     }
     let touches = vec![Touch::read(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
@@ -187,7 +199,7 @@ fn memory(args: &[&[u8]]) -> Result<Action, String> {
     }
 }
 
-fn size(content: &Content) -> usize {
+pub fn size(content: &Content) -> usize {
     let all = |bytes: &Vec<Bytes>| bytes.iter().map(|one| one.len()).sum::<usize>();
     match content {
         Content::Nothing => 0,

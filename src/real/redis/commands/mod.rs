@@ -22,6 +22,7 @@ pub mod connection;
 pub mod expiry;
 pub mod hashes;
 pub mod keys;
+pub mod migration;
 pub mod numbers;
 pub mod own;
 pub mod refused;

@@ -21,9 +21,9 @@ pub const TABLE: &[Refusal] = &[
         instead: "write without the condition, or use SET with NX on a key that begins with strong:",
     },
     Refusal {
-        names: &["DELEX", "DELIFEQ", "DIGEST"],
-        why: "belongs to the comparisons by value in newer servers",
-        instead: "use KV.CAS, KV.CAD or EVAL with a key that begins with strong:",
+        names: &["DIGEST"],
+        why: "belongs to the comparisons by digest in Redis 8",
+        instead: "use IFEQ or KV.CAS with a key that begins with strong:",
     },
     Refusal {
         names: &["MSETEX", "HGETDEL"],
@@ -197,9 +197,9 @@ pub const TABLE: &[Refusal] = &[
         instead: "add a prefix to the keys",
     },
     Refusal {
-        names: &["DUMP", "RESTORE", "RESTORE-ASKING", "MIGRATE"],
-        why: "transfers values in the Redis serialisation format",
-        instead: "read and write the values, or use KV.GET and KV.PUT",
+        names: &["MIGRATE"],
+        why: "would make a node connect to another server",
+        instead: "read each key with DUMP and PTTL, and write it with RESTORE",
     },
     Refusal {
         names: &["WAIT", "WAITAOF"],

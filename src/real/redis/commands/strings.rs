@@ -1,10 +1,12 @@
 //! String commands.
 
+use core::future::ready;
 use std::borrow::ToOwned;
 use std::collections::HashSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec;
+use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
@@ -12,7 +14,9 @@ use crate::base::limits::VALUE_MAX;
 use crate::base::time::WallTime;
 use crate::node::request::{Alteration, Command, Expiry, Request};
 use crate::real::redis::action::{Action, Requests, get, request};
-use crate::real::redis::commands::wrong_number;
+use crate::real::redis::change::change;
+use crate::real::redis::commands::{owned, wrong_number};
+use crate::real::redis::condition::Condition;
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::keys::Touch;
 use crate::real::redis::lifetime::rest;
@@ -41,8 +45,8 @@ pub const TABLE: &[Spec] = &[
     Spec::new("GET", 2, "readonly fast", ONE, |args| Ok(Action::ask(Shape::Get, Few::one(get(args[0]))))),
     Spec::strong("SET", -3, "write denyoom", ONE, set)
         .differs(
-            "`NX` and `XX` work only for keys that begin with `strong:`. Expiry times after the year 2554 are refused. \
-             For `GET`, see `GETSET`.",
+            "`NX` and `XX`, and the `IFEQ` and `IFNE` of Redis 8.4, work only for keys that begin with `strong:`. \
+             Expiry times after the year 2554 are refused. For `GET`, see `GETSET`.",
         ),
     Spec::strong("SETNX", 3, "write denyoom fast", ONE, |args, strong| {
         condition(args[0], strong)?;
@@ -86,27 +90,42 @@ fn create(key: &[u8], value: &[u8], expiry: Expiry) -> Request {
     request(key, Command::Put { value: Bytes::new(value), context, expiry })
 }
 
-/// Parses `SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT time | PXAT time | KEEPTTL]`.
-fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
-    let (mut expiry, mut gets, mut exists, mut options) = (None, false, None, &args[2..]);
-    while let [word, rest @ ..] = options {
-        options = rest;
-        match word {
-            word if is(word, "GET") => gets = true,
-            word if is(word, "NX") || is(word, "XX") => {
-                condition(args[0], strong)?;
-                if exists.replace(is(word, "XX")).is_some() {
+/// The options of `SET`: `[NX | XX | IFEQ value | IFNE value] [GET] [EX | PX | EXAT | PXAT time | KEEPTTL]`.
+#[derive(Debug)]
+pub struct SetOptions<'a> {
+    pub only_if: Option<Condition<'a>>,
+    pub gets: bool,
+    pub expiry: Expiry,
+}
+
+impl<'a> SetOptions<'a> {
+    pub fn parse(mut words: &[&'a [u8]]) -> Result<SetOptions<'a>, String> {
+        let (mut only_if, mut gets, mut expiry) = (None, false, None);
+        while let [word, rest @ ..] = words {
+            if is(word, "GET") {
+                (gets, words) = (true, rest);
+            } else if let Some(next) = Condition::take(&mut words)? {
+                if *only_if.get_or_insert(next) != next {
                     return Err(SYNTAX.to_owned());
                 }
-            }
-            _ if expiry.is_some() => return Err(SYNTAX.to_owned()),
-            _ => {
-                let (set, rest) = lifetime::option(&args[args.len() - rest.len() - 1..], "set", KEEP)?;
-                (expiry, options) = (Some(set), rest);
+            } else if expiry.is_some() {
+                return Err(SYNTAX.to_owned());
+            } else {
+                let (set, rest) = lifetime::option(words, "set", KEEP)?;
+                (expiry, words) = (Some(set), rest);
             }
         }
+        Ok(SetOptions { only_if, gets, expiry: expiry.unwrap_or_default() })
     }
-    let expiry = expiry.unwrap_or_default();
+}
+
+fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
+    let SetOptions { only_if, gets, expiry } = SetOptions::parse(&args[2..])?;
+    let exists = match only_if {
+        None => None,
+        Some(Condition::Exists(exists)) => condition(args[0], strong).map(|()| Some(exists))?,
+        Some(_) => return atomically("SET", args, strong),
+    };
     let (key, value) = (args[0], args[1]);
     Ok(match (exists, gets) {
         (None, false) => Action::ask(Shape::Set, Few::one(put(key, value, expiry))),
@@ -117,6 +136,18 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
         }
         (Some(_), true) => Action::ask(Shape::Old, Few::one(swap(key, Some(value), expiry, exists))),
     })
+}
+
+/// Returns an action that runs a command as a single change to a strong key.
+pub fn atomically(name: &'static str, args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
+    condition(args[0], strong)?;
+    let args = owned(args);
+    Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&args[0])], async move |node| {
+        let words: Vec<&[u8]> = [name.as_bytes()].into_iter().chain(args.iter().map(|arg| &**arg)).collect();
+        let reply =
+            change(&node, &args[0], None, |mut copy| ready(copy.call(&words).map(|reply| (reply, copy))));
+        Ok(reply.await?.unwrap_or(Value::Null))
+    })))
 }
 
 /// Returns a request that replaces or deletes the value of a register; see [`Alteration::Swap`].

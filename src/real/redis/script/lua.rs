@@ -118,6 +118,8 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
         redis.set(name, level)?;
     }
     globals.set("redis", &redis)?;
+    // Valkey uses this name.
+    globals.set("server", &redis)?;
     protect(&globals, &lua)?;
     // A stack trace searches the thread's globals for function names. That takes minutes if a script can fill them.
     lua.set_globals(lua.create_table()?)?;

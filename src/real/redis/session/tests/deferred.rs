@@ -86,3 +86,26 @@ fn deferred_commands_hold_at_most_a_mebibyte() {
     bench.pipeline(&vec![set; 30].join(", "));
     assert_eq!(bench.session.deferred.held() / 50_000, 20);
 }
+
+#[tokio::test]
+async fn a_transaction_overlaps_its_commands_only_if_configured() {
+    for (setting, waves) in
+        [(Transactions::Ordered, &["a", "a", "b"][..]), (Transactions::Pipelined, &["ab", "a"])]
+    {
+        let mut bench = Bench::new();
+        bench.session.server.settings.transactions = setting;
+        bench.pipeline("MULTI, SET a v, GET a, INCR b, EXEC");
+        for wave in waves {
+            for _ in 0..10 {
+                tokio::task::yield_now().await;
+            }
+            bench.unanswered = bench.asked().into();
+            assert_eq!(bench.unanswered.len(), wave.len(), "{setting:?}");
+            for key in wave.bytes() {
+                assert_eq!(*bench.next().await, [key]);
+            }
+        }
+        bench.hear().await;
+        assert!(bench.output().ends_with("*3\r\n+OK\r\n$1\r\nv\r\n:1\r\n"));
+    }
+}
