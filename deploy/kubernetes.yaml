@@ -7,6 +7,10 @@
 # To add nodes, increase `replicas`. To scale down, remove the highest-numbered node with `kvnode cluster remove`, wait
 # for the change to complete, and then decrease `replicas` and delete the pod's volume. autoscaler.yaml and shrink.yaml
 # automate both directions.
+#
+# A pod that has lost its volume becomes ready before it has fetched its data, so the disruption budget DOES NOT PROTECT
+# THE DATA if draining a machine discards its volumes, as it can with local disks. In that case, turn off automatic
+# machine upgrades. Before each drain, wait until `kvnode cluster status` shows no change and no slots short of copies.
 
 apiVersion: v1
 kind: Service
