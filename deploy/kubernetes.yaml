@@ -63,6 +63,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch   # by default, each new pod makes the data files group-writable
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:     # two replicas on the same machine would fail together
         - maxSkew: 1
