@@ -3,8 +3,11 @@
 #
 #     externalRules:
 #       - seriesQuery: kvnode_nodes_wanted
-#         resources: { namespaced: false }
-#         metricsQuery: max(kvnode_nodes_wanted > sum without (state) (kvnode_members)) or vector(0)
+#         resources: { overrides: { namespace: { resource: namespace } } }
+#         metricsQuery: max(kvnode_nodes_wanted{<<.LabelMatchers>>} > sum without (state) (kvnode_members)) or vector(0)
+#
+# The metrics need a `namespace` label, so that one cluster's load does not add pods to another. The scrape
+# configuration for Kubernetes in prometheus-rules.yaml sets that label.
 #
 # The query must return 0 unless the cluster wants to grow. If the metric is within 10% of the number of pods,
 # Kubernetes restores that number, and counts a pod that is still stopping. With ten or more pods, it would therefore

@@ -6,6 +6,18 @@
 #         scrape_interval: 15s       # with the default of 1m, the rates and latencies in grafana.json stay empty
 #         basic_auth: { username: default, password_file: /etc/prometheus/kvnode-password }
 #         static_configs: [{ targets: ["node1:9379", "node2:9379"] }]
+#
+# For the cluster in kubernetes.yaml, replace `static_configs` with the following, and allow Prometheus to list and
+# watch pods:
+#
+#         kubernetes_sd_configs: [{ role: pod, namespaces: { names: [NAMESPACE] } }]
+#         relabel_configs:
+#           - { source_labels: [__meta_kubernetes_pod_label_app], regex: kvnode, action: keep }
+#           - { source_labels: [__meta_kubernetes_pod_container_port_name], regex: http, action: keep }
+#           - { source_labels: [__meta_kubernetes_pod_name], target_label: instance }
+#           - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
+#
+# These rules and grafana.json assume that Prometheus scrapes only one cluster.
 
 groups:
   - name: kvnode
