@@ -28,6 +28,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Check its process, its log and the scrape password."
+      # A pod that cannot be scheduled is not a scrape target, so it does not trigger KvnodeAbsent.
+      - alert: KvnodeMemberDown
+        expr: min(kvnode_members{state="down"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A member has been down for five minutes. `kvnode cluster status` shows which one."
       - alert: KvnodeClusterDown
         expr: absent(kvnode_ready == 1)
         for: 1m
