@@ -86,6 +86,7 @@ jobs:
         with:
           name: failed-${{ matrix.part }}
           path: |
+            proptest-regressions
             tests/proptest-regressions
             **/*.snap.new
             target/fuzz/*-crash-*
