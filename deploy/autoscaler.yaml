@@ -16,7 +16,8 @@
 #     kubectl apply -f deploy/autoscaler.yaml
 #
 # Then delete the `replicas` line from kubernetes.yaml and run the following command. Otherwise, the next
-# `kubectl apply` stops all the added pods at once, and some of their keys become unreadable.
+# `kubectl apply` stops all the added pods at once, and some of their keys become unreadable. If you delete the line but
+# skip the command, it scales the cluster down to a single pod.
 #
 #     kubectl apply set-last-applied -f deploy/kubernetes.yaml
 #
