@@ -8,9 +8,9 @@
 # for the change to complete, and then decrease `replicas` and delete the pod's volume. autoscaler.yaml and shrink.yaml
 # automate both directions.
 #
-# A pod that has lost its volume becomes ready before it has fetched its data, so the disruption budget DOES NOT PROTECT
-# THE DATA if draining a machine discards its volumes, as it can with local disks. In that case, turn off automatic
-# machine upgrades. Before each drain, wait until `kvnode cluster status` shows no change and no slots short of copies.
+# A pod that has lost its volume is not ready until it has fetched its data, so the disruption budget holds up the next
+# eviction. If draining a machine discards its volumes, make sure that your provider waits that long: some override the
+# budget after a timeout.
 
 apiVersion: v1
 kind: Service

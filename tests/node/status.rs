@@ -18,7 +18,7 @@ use kvsim::quorum::tally::Level;
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
 use kvsim::real::host::outage::Outage;
-use kvsim::real::host::report::slots_served;
+use kvsim::real::host::report::{is_refilling, slots_served};
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -585,4 +585,59 @@ fn the_status_and_a_plan_show_what_a_full_disk_prevents() {
         |&slot: &u16| [2, 3].iter().all(|&node| look.replicas_of(Slot(slot)).contains(&NodeId(node)));
     let (slots, text) = ((0..SLOTS).filter(has_both).count(), status(&table).1);
     assert!(text.contains(&format!("strong writes fail in {slots} of")), "{text}");
+}
+
+fn is_ready(table: &Table, node: u64) -> bool {
+    let (look, status) = (table.nodes[&node].look(), table.nodes[&node].look().status());
+    slots_served(look, status.node) > 0 && !is_refilling(look, &status)
+}
+
+#[test]
+fn a_wiped_node_is_not_ready_until_it_has_its_data() {
+    for (id, join) in [(3, Join::Auto), (9, Join::Auto), (9, Join::Manual)] {
+        let mut table = Table::with(3, |config| config.join = join);
+        let keys = table.fill(5, "v");
+        let config = table.crash(3);
+        table.disks.insert(3, SimDisk::new());
+        // The node cannot finish without both other replicas.
+        table.cut.insert((2, 3));
+        table.boot(Config { node: Some(NodeId(id)), ..config }).expect("a new node starts");
+        for _ in 0..30 {
+            table.advance(Duration::from_millis(500));
+            assert!(is_ready(&table, 1) && !is_ready(&table, 3), "n{id}, {join:?}: {}", status(&table).1);
+        }
+        table.heal();
+        table.step(1, Input::Order(Orders::of(NodeId(id), Order::Join)));
+        table.advance(A_WHILE);
+        assert!(is_ready(&table, 3) && keys.iter().all(|key| !table.peek(3, key).is_empty()));
+    }
+}
+
+#[test]
+fn nodes_stay_ready_while_they_fetch_for_a_join_or_a_removal() {
+    let mut table = Table::new(4);
+    table.fill(20, "v");
+    table.slow_disks.insert(5);
+    table.add(5);
+    table.advance(A_WHILE);
+    assert!(status(&table).0["changing"] == true && (1..=5).all(|node| is_ready(&table, node)));
+    table.crash(4);
+    table.advance(A_WHILE);
+    table.slow_disks.extend(1..=3);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(Duration::from_secs(3));
+    assert!((1..=3).all(|node| is_ready(&table, node)));
+}
+
+#[test]
+fn a_wiped_node_does_not_turn_clients_away_if_no_other_member_can_take_them() {
+    let mut table = Table::new(3);
+    table.crash(3);
+    table.cut.insert((2, 3));
+    table.add(3);
+    table.advance(A_WHILE);
+    table.crash(1);
+    table.advance(A_WHILE);
+    let look = table.nodes[&3].look();
+    assert!(look.status().rebuilding && !is_refilling(look, &look.status()));
 }

@@ -87,6 +87,10 @@ impl Admin {
         if path == "/ready" {
             return match self.camera.snapshot().await {
                 Some(now) if now.report.is_ready() => Response::text("200 OK", "ready"),
+                Some(now) if now.report.is_refilling => Response::text(
+                    "503 Service Unavailable",
+                    "not ready: replacing a lost disk; `kvnode cluster status` shows the progress",
+                ),
                 _ => Response::text("503 Service Unavailable", "not ready"),
             };
         }

@@ -92,7 +92,7 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     out.value("info", &labels, 1);
     out.gauge("uptime_seconds", "The time since the node started.", report.uptime.as_millis() / 1000);
     let ready = u8::from(report.is_ready());
-    out.gauge("ready", "Whether the node can serve at least half of the slots at its default level.", ready);
+    out.gauge("ready", "Whether the node passes its readiness probe.", ready);
     out.describe("members", "gauge", "The number of members in each state, as seen by this node.");
     for state in [Reachability::Up, Reachability::Unreachable, Reachability::Down] {
         let count = status.count(state);
@@ -257,9 +257,9 @@ fn work(out: &mut Metrics, now: &Snapshot) {
     );
     let requests = [
         ("ok", counters.ops_ok),
-        ("rejected", counters.ops_rejected),
+        ("rejected", counters.ops_rejected - counters.ops_overloaded),
         ("unknown", counters.ops_unknown),
-        ("overloaded", counters.ops_refused),
+        ("overloaded", counters.ops_refused + counters.ops_overloaded),
     ];
     out.counters("requests_total", "The number of client requests by result.", "result", requests);
     let frames = [

@@ -88,12 +88,13 @@ mod tests {
         let reply = |tag| Reply { tag, outcome: Outcome::Rejected(Rejection::Stopping) };
         callers.answer(&mut [one[2], one[0], other[0]].map(reply).into(), Instant::ZERO, &mut counters);
         assert_eq!(callers.batches.len(), 1, "only the unfinished batch should remain");
-        callers.answer(&mut vec![reply(one[1])], Instant::ZERO, &mut counters);
+        let overloaded = Reply { tag: one[1], outcome: Outcome::Rejected(Rejection::Overloaded) };
+        callers.answer(&mut vec![overloaded], Instant::ZERO, &mut counters);
         let received = [to_one, to_other].map(|mut answers| {
             let messages = std::iter::from_fn(|| answers.try_recv().ok());
             messages.map(|all| all.iter().map(|(origin, _)| origin.seq).collect()).collect::<Vec<Vec<u64>>>()
         });
         assert_eq!(received, [vec![vec![12, 10], vec![11]], vec![vec![20]]]);
-        assert_eq!((callers.batches.len(), counters.ops_rejected), (0, 4));
+        assert_eq!((callers.batches.len(), counters.ops_rejected, counters.ops_overloaded), (0, 4, 1));
     }
 }

@@ -8,7 +8,7 @@ use std::vec::Vec;
 
 use crate::base::time::Duration;
 use crate::node::fact::Fact;
-use crate::node::request::Outcome;
+use crate::node::request::{Outcome, Rejection};
 use crate::node::status::{Reachability, Status};
 use crate::real::host::histogram::Histogram;
 use crate::real::host::stall::Stall;
@@ -38,6 +38,8 @@ pub struct Counters {
     pub ops_ok: u64,
     /// The number of requests that were rejected and had no effect.
     pub ops_rejected: u64,
+    /// How many of those got `OVERLOADED`.
+    pub ops_overloaded: u64,
     /// The number of writes with an unknown outcome.
     pub ops_unknown: u64,
     /// The number of frames queued for peers.
@@ -66,6 +68,7 @@ impl Default for Counters {
             misses: 0,
             ops_ok: 0,
             ops_rejected: 0,
+            ops_overloaded: 0,
             ops_unknown: 0,
             frames_sent: 0,
             syncs: 0,
@@ -109,7 +112,10 @@ impl Counters {
             | Outcome::Swapped { .. } => {
                 self.ops_ok += 1;
             }
-            Outcome::Rejected(_) => self.ops_rejected += 1,
+            Outcome::Rejected(why) => {
+                self.ops_rejected += 1;
+                self.ops_overloaded += u64::from(*why == Rejection::Overloaded);
+            }
             Outcome::Unknown { .. } => self.ops_unknown += 1,
         }
     }

@@ -21,7 +21,8 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
         );
     }
     if facts.iter().any(|fact| matches!(fact, Fact::MemberDown | Fact::MemberUp)) {
-        let is_member = |node: &NodeId| look.placement().is_some_and(|it| it.member(*node).is_some());
+        let is_member =
+            |node: &NodeId| look.placement().is_some_and(|it| it.layout().member(*node).is_some());
         let down: Vec<String> = look.down().filter(is_member).map(|node| node.to_string()).collect();
         match down.is_empty() {
             true => info!("no member is down"),
@@ -121,6 +122,12 @@ fn log_disk(fact: Fact, look: Look) {
 pub fn log_layout(look: Look) {
     let Some(placement) = look.placement() else { return };
     let (layout, oldest) = (placement.layout(), &placement.history().layouts()[0]);
+    if placement.loses_majority(layout.lost()) {
+        warn!(
+            "most replicas of some slots are lost, so acknowledged writes may be missing: keep any old disks and \
+             backups, and replace no more disks until the change is complete"
+        );
+    }
     let only_in = |one: &Layout, other: &Layout| {
         let nodes = one.nodes().filter(|&node| other.member(node).is_none());
         nodes.map(|node| node.to_string()).collect::<Vec<_>>()

@@ -33,6 +33,8 @@ pub struct Report {
     pub ring: Vec<String>,
     /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
+    /// See [`is_refilling`].
+    pub is_refilling: bool,
     pub outage: Outage,
     /// The ID of the cluster's [`Founding`](crate::ring::layout::Founding), or 0 if the node has no layout.
     pub founding: u32,
@@ -54,6 +56,7 @@ impl Report {
             repair_age: look.repair_age(now),
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
+            is_refilling: is_refilling(look, &status),
             outage,
             founding: look.placement().map_or(0, |placement| placement.layout().founding.id),
             status,
@@ -69,8 +72,31 @@ impl Report {
     /// node is not ready if it can serve fewer than half of the slots, for example because it is on the minority side
     /// of a partition.
     pub fn is_ready(&self) -> bool {
-        self.slots_served >= u32::from(SLOTS) / 2
+        self.slots_served >= u32::from(SLOTS) / 2 && !self.is_refilling
     }
+}
+
+/// Returns whether this node has yet to restore the copies of a lost disk, while another member can take its clients.
+///
+/// Such a node can serve requests, but must not report that it is ready. An orchestrator would go on to replace the
+/// next disks, which may hold the last copies.
+pub fn is_refilling(look: Look, status: &Status) -> bool {
+    let Some(placement) = look.placement() else { return false };
+    let (oldest, newest, me) = (&placement.history().layouts()[0], placement.layout(), status.node);
+    let known = |node| status.members.iter().find(|member| member.node == node);
+    let lacks_data = match newest.member(me) {
+        None => {
+            let may_be_predecessor = |node| known(node).is_none_or(|it| it.address == look.config().address);
+            newest.members().iter().any(|member| may_be_predecessor(member.node))
+        }
+        Some(_) => {
+            let is_successor =
+                oldest.member(me).is_none() && oldest.members().iter().any(|it| newest.is_lost(it.node));
+            status.rebuilding || is_successor && known(me).is_some_and(|it| it.is_fetching)
+        }
+    };
+    let has_data = |node| node != me && newest.member(node).is_some() && look.answers_reads(node);
+    lacks_data && oldest.members().iter().any(|member| has_data(member.node))
 }
 
 /// Returns the number of slots for which node `me` can serve requests.
