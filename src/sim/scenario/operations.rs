@@ -85,10 +85,6 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
         let message = format!("a key cannot be {} bytes long", key.len());
         return refuse(operation.key.span(), message, format!("1 to {KEY_MAX} bytes"));
     }
-    if matches!(kind, Kind::Expire | Kind::KeepTtl) && stage.nodes[0].strong.cover(key.as_bytes()) {
-        let message = "the checks cannot follow this operation on a strong key".into();
-        return refuse(operation.op.span(), message, "an ordinary key, or a put with `expires`");
-    }
     if let Some(spanned) = operation.expires.as_ref().filter(|_| !matches!(kind, Kind::Put | Kind::Expire)) {
         return refuse(
             spanned.span(),

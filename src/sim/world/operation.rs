@@ -271,6 +271,12 @@ impl Operation {
         }
     }
 
+    /// Returns whether the operation can give its key a value that no put has written. An `expire` on a strong key
+    /// cannot, because such a key is never a convergent value.
+    pub fn edits_value(&self) -> bool {
+        self.kind.is_edit() && !(self.is_strong && self.kind == Kind::Expire)
+    }
+
     /// Returns the value that a put writes, or `None` for edits.
     pub fn put(&self) -> Option<&Bytes> {
         self.value.as_ref().filter(|_| !self.kind.is_edit())

@@ -407,6 +407,7 @@ impl Client {
                 return Next::first(Kind::GetSet, register_key(plan, "", number), None, &[]);
             }
             () if falls_on(mix.lock) => return self.draw_for_lock(register_key(plan, "e", number)),
+            () if falls_on(mix.lease) => return self.draw_for_lease(register_key(plan, "l", number)),
             () if falls_on(mix.own) => {
                 return self.draw_command(&format!("p{name}-c{}-{}", self.number, self.doubts), number);
             }
@@ -435,6 +436,19 @@ impl Client {
             2 => Next::first(Kind::Put, key, Some(Bytes::default()), &[]),
             _ => Next::first(Kind::Put, key, Some(Bytes::default()), &[Kind::Delete]),
         }
+    }
+
+    fn draw_for_lease(&mut self, key: Bytes) -> Next {
+        let lifetime = Some(Duration::from_millis(1 << self.edits.below(11)));
+        let (kind, context, expires) = match self.edits.below(16) {
+            0..4 => (Kind::Get, None, None),
+            4..8 => (Kind::Put, Some(Bytes::default()), lifetime),
+            8..13 => (Kind::Expire, None, lifetime),
+            13 => (Kind::Expire, None, None),
+            14 => (Kind::KeepTtl, None, None),
+            _ => (Kind::Delete, None, None),
+        };
+        Next { expires, ..Next::first(kind, key, context, &[]) }
     }
 
     fn draw_for_register(&mut self, plan: &ClientPlan, number: u64) -> Next {

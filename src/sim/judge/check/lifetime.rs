@@ -91,7 +91,8 @@ pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
 fn last_persisted<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'a Operation)> {
     let writes = || operations.iter().copied().filter(|one| one.is_write() && one.class() != Class::Rejected);
     let put = writes().rfind(|write| write.kind != Kind::Expire).filter(|write| write.kind == Kind::Put)?;
-    let lifetime = put.lifetime?;
+    // On a strong key, every `expire` replaces the version.
+    let lifetime = put.lifetime.filter(|_| !put.is_strong)?;
     let precedes = |first, second: &Operation| end(first).saturating_add(lifetime.margin()) < second.start.0;
     let mut later = writes().filter(|&write| !core::ptr::eq(write, put) && !precedes(write, put));
     let is_persist = |write: &Operation| write.kind == Kind::Expire && write.lifetime.is_none();

@@ -67,7 +67,7 @@ fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
 
 /// Returns the keys that were edited. The [`types`](super::types) check verifies their values.
 fn edited(history: &[Operation]) -> SortedSet<&Bytes> {
-    history.iter().filter(|operation| operation.kind.is_edit()).map(|operation| &operation.key).collect()
+    history.iter().filter(|operation| operation.edits_value()).map(|operation| &operation.key).collect()
 }
 
 /// Returns a finding if `value`, found under `key` at time `end`, has invalid provenance. `put` is the operation that

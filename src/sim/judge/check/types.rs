@@ -108,7 +108,7 @@ pub(super) fn keys(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
 }
 
 fn edited(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
-    let edits = history.iter().filter(|operation| operation.kind.is_edit());
+    let edits = history.iter().filter(|operation| operation.edits_value());
     let edited: SortedSet<&Bytes> = edits.map(|edit| &edit.key).collect();
     let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
     keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect()

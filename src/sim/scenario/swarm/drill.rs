@@ -23,7 +23,7 @@ use toml::Value;
 
 use self::handicaps::Handicap;
 use self::stage::Stage;
-use self::themes::{THEMES, Theme};
+use self::themes::{CORNERS, THEMES, Theme};
 use self::workloads::Workload;
 use super::draft::Draft;
 use super::draws::{log, percent, pick};
@@ -40,7 +40,8 @@ const STRAYS: u32 = 15;
 /// Draws everything that the file leaves open.
 pub fn draw(draft: &mut Draft) {
     let draws = &mut draft.stream("drill", "theme", 0);
-    let theme = pick(draws, &THEMES);
+    let (usual, corner) = (pick(draws, &THEMES), &mut draft.stream("drill", "corner", 0));
+    let theme = if percent(corner, 20) { pick(corner, &CORNERS) } else { usual };
     let workload = choose(draws, theme, |theme| theme.workloads);
     let first = choose(draws, theme, |theme| theme.first);
     let second = choose(draws, theme, |theme| theme.second);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::base::id::ClientTag;
 use crate::base::time::Duration;
 use crate::node::input::Input;
-use crate::node::request::Outcome;
+use crate::node::request::{Outcome, Rejection};
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::clock;
@@ -98,14 +98,22 @@ impl World {
             Some(Outcome::Typed { until, .. }) => *until,
             _ => None,
         };
-        if let Some(until) = until.filter(|_| !operation.is_strong) {
+        if let Some(until) = until {
             operation.lifetime = Some(Lifetime::new(clock::virtual_time(until), Duration::ZERO));
         }
         let is_unsorted = match &outcome {
             Some(Outcome::Found { values, .. }) => !values.is_sorted_by(|one, next| one.stamp >= next.stamp),
             _ => false,
         };
-        let end = outcome.map_or(End::Rejected(None), End::from);
+        let end = match outcome {
+            // The key had no value, so nothing was written, as with any other condition that is not met.
+            Some(Outcome::Written { result: 0, .. })
+                if operation.is_strong && operation.kind == Kind::Expire =>
+            {
+                End::Rejected(Some(Rejection::Changed))
+            }
+            outcome => outcome.map_or(End::Rejected(None), End::from),
+        };
         client.end(plan, self.scenario.nodes[0].cluster, operation, &end);
         operation.result = end;
         if is_unsorted {

@@ -155,6 +155,8 @@ pub struct Mix {
     /// Acquires a lock by writing a short-lived value if the key is absent. The holder then releases the lock with a
     /// conditional delete or lets it expire. Sometimes the action only reads the lock.
     pub lock: u32,
+    /// Acquires, renews, persists, rewrites, deletes or reads a short-lived register. These actions use separate keys.
+    pub lease: u32,
     /// Any Redis command on a string, counter, set or hash, or on its lifetime. Each client has its own keys.
     pub own: u32,
     /// Like `own`, but all clients use the same keys.
@@ -163,7 +165,7 @@ pub struct Mix {
 
 impl Mix {
     /// Returns the name and weight of each action.
-    pub fn weights(&self) -> [(&'static str, u32); 17] {
+    pub fn weights(&self) -> [(&'static str, u32); 18] {
         [
             ("get", self.get),
             ("update", self.update),
@@ -180,6 +182,7 @@ impl Mix {
             ("strong", self.strong),
             ("getset", self.getset),
             ("lock", self.lock),
+            ("lease", self.lease),
             ("own", self.own),
             ("shared", self.shared),
         ]

@@ -21,14 +21,20 @@ use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::context;
 use crate::causal::register::revision;
 use crate::node::request::Rejection;
-use crate::sim::world::operation::{Class, End, Kind, Operation};
+use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 
 /// The ID of a value, or of the absence of a value ([`NOTHING`]).
 type Value = u32;
 /// An index into the list of known revisions.
 type Place = u32;
+/// An index into the list of distinct lifetimes.
+type Lease = u32;
 
 const NOTHING: Value = 0;
+/// Stands for the value after an `expire`, which its response does not show.
+const UNREPORTED: Value = Value::MAX;
+/// The lease of a value that never expires.
+const FOREVER: Lease = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct State {
@@ -37,6 +43,10 @@ pub struct State {
     value: Value,
     /// Whether the key is at a hidden revision newer than the last known one.
     is_hidden: bool,
+    lease: Lease,
+    /// Whether the lease comes from an unanswered write that was assumed to have created a known revision. Another
+    /// write with the same value but a different lifetime may have done so instead.
+    is_guessed: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -44,25 +54,30 @@ pub enum Op {
     Read {
         at: Place,
         value: Value,
+        /// The lease that the read reports. A history need not include it.
+        lease: Option<Lease>,
+        start: u64,
     },
     /// A read that found no value after the tombstone had been swept.
-    Missing {
-        after: Place,
-    },
+    Missing { after: Place },
     /// A write that was rejected because its condition was not met.
     Refused(Condition),
     Write {
         change: Change,
+        /// The new lease, or `None` if the write keeps the current one.
+        lease: Option<Lease>,
         condition: Option<Condition>,
         made: Option<(Place, Value)>,
     },
     /// The expiry of a value, whose tombstone appears in no response.
-    HiddenExpiry(Value),
+    HiddenExpiry(Lease),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     NoValue,
+    AnyValue,
+    HasLease(Lease),
     /// Requires the key to be at this revision. The index is `None` if the revision does not appear in any response.
     Is(Option<Place>),
     /// Requires the key to have this value. A getset that returns a value has met this condition.
@@ -73,6 +88,7 @@ pub enum Condition {
 pub enum Change {
     Set(Value),
     Add(i64),
+    Keep,
 }
 
 #[derive(Clone, Debug)]
@@ -85,13 +101,15 @@ struct Known {
     needed_last: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Register {
     /// The known revisions in ascending order, starting with the initial revision of an unwritten key.
     known: Vec<Known>,
     /// The distinct values, indexed by ID.
     values: Vec<Option<Bytes>>,
     numbers: Map<Option<Bytes>, Value>,
+    lifetimes: Vec<Option<Lifetime>>,
+    leases: Map<Option<Lifetime>, Lease>,
 }
 
 /// Returns whether the operations are on a strong key and their responses include revisions. Histories from other
@@ -106,7 +124,8 @@ pub fn is_meant(operations: &[&Operation]) -> bool {
 
 /// Returns a single-copy model of a strong key, along with the key's operations. Uninformative operations are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Span<Op>>) {
-    let mut register = Register { known: Vec::new(), values: Vec::new(), numbers: Map::default() };
+    let mut register = Register::default();
+    assert!(register.lease(None) == FOREVER, "the absence of a lifetime must have ID 0");
     assert!(register.number(None) == NOTHING, "the absence of a value must have ID 0");
     let never = Known { revision: 0, value: NOTHING, is_acknowledged: true, needed_last: 0 };
     let mut known = SortedMap::from([(0, never)]);
@@ -143,27 +162,36 @@ impl Register {
     /// replaced.
     fn expiries(&mut self, operations: &[&Operation], spans: &[Span<Op>]) -> Vec<Span<Op>> {
         let replaced = spans.iter().filter_map(|span| match span.op {
-            Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), .. } => {
+            Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), lease: Some(_), .. } => {
                 Some(self.known[at as usize].value)
             }
             _ => None,
         });
-        let mut settled: SortedSet<Value> = replaced.collect();
-        let puts = operations.iter().filter(|put| put.class() != Class::Rejected);
+        let replaced: SortedSet<Value> = replaced.collect();
+        let writes = operations.iter().filter(|write| write.is_write() && write.class() != Class::Rejected);
         // An unanswered write takes the next known revision whenever it can. That choice is wrong for an expiry whose
         // tombstone was swept unseen, so such an expiry is offered as well. At most one of the two can take effect.
         let has_swept = spans.iter().any(|span| matches!(span.op, Op::Missing { .. }));
-        let mut expiries = Vec::new();
-        for put in puts {
-            let Some(lifetime) = put.lifetime else { continue };
-            let (start, value) = (lifetime.sure_until_ns.max(put.start.0), self.number(put.value.clone()));
-            if settled.insert(value) {
-                let (change, condition) = (Change::Set(NOTHING), Some(Condition::Holds(value)));
-                expiries.push(Span { op: Op::Write { change, condition, made: None }, start, end: None });
-                expiries.extend(has_swept.then_some(Span { op: Op::HiddenExpiry(value), start, end: None }));
+        let (mut expiries, mut requests) = (Vec::new(), SortedSet::new());
+        for write in writes {
+            let Some(lifetime) = write.lifetime else { continue };
+            let is_replaced = write.value.is_some() && replaced.contains(&self.number(write.value.clone()));
+            if !is_replaced && write.request.is_none_or(|request| requests.insert(request)) {
+                let (start, lease) = (lifetime.sure_until_ns.max(write.start.0), self.lease(write.lifetime));
+                let (change, condition) = (Change::Set(NOTHING), Some(Condition::HasLease(lease)));
+                let op = Op::Write { change, lease: Some(FOREVER), condition, made: None };
+                expiries.push(Span { op, start, end: None });
+                expiries.extend(has_swept.then_some(Span { op: Op::HiddenExpiry(lease), start, end: None }));
             }
         }
         expiries
+    }
+
+    fn lease(&mut self, lifetime: Option<Lifetime>) -> Lease {
+        *self.leases.get_or_insert_with(lifetime, || {
+            self.lifetimes.push(lifetime);
+            self.lifetimes.len() as Lease - 1
+        })
     }
 
     fn number(&mut self, value: Option<Bytes>) -> Value {
@@ -184,6 +212,7 @@ impl Register {
                 let value = self.number(values.first().cloned());
                 (!clock.is_empty()).then_some((revision(&clock), value))
             }
+            End::Written { dot, .. } if operation.kind == Kind::Expire => Some((dot.counter, UNREPORTED)),
             End::Written { dot, result, .. } => {
                 let sum = || Bytes::from(result.to_string().as_str());
                 let value = if operation.kind == Kind::Incr { Some(sum()) } else { operation.value.clone() };
@@ -204,13 +233,20 @@ impl Register {
         });
         let condition =
             condition.or_else(|| Some(Condition::Holds(self.number(operation.expected.clone()?))));
+        let condition = condition.or((operation.kind == Kind::Expire).then_some(Condition::AnyValue));
+        let lease = Some(self.lease(operation.lifetime));
         let made =
             self.seen(cluster, operation).and_then(|(revision, value)| Some((self.place(revision)?, value)));
         match (operation.kind, &operation.result) {
             (_, End::Rejected(Some(Rejection::Changed))) => condition.map(Op::Refused),
             _ if operation.class() == Class::Rejected => None,
             (Kind::Get, End::Found { context, .. }) => Some(match made {
-                Some((at, value)) => Op::Read { at, value },
+                Some((at, value)) => Op::Read {
+                    at,
+                    value,
+                    lease: lease.filter(|&lease| lease != FOREVER),
+                    start: operation.start.0,
+                },
                 None => {
                     let clock = context::open(cluster, &operation.key, context).unwrap_or_default();
                     let later = self.known.partition_point(|known| known.revision <= revision(&clock));
@@ -220,11 +256,12 @@ impl Register {
             (Kind::Get, _) => None,
             (Kind::Incr, _) => {
                 let step = str::from_utf8(operation.value.as_ref()?).ok()?.parse().ok()?;
-                Some(Op::Write { change: Change::Add(step), condition, made })
+                Some(Op::Write { change: Change::Add(step), lease: None, condition, made })
             }
-            _ => {
+            (Kind::Expire, _) => Some(Op::Write { change: Change::Keep, lease, condition, made }),
+            (kind, _) => {
                 let change = Change::Set(self.number(operation.value.clone()));
-                Some(Op::Write { change, condition, made })
+                Some(Op::Write { change, lease: lease.filter(|_| kind != Kind::KeepTtl), condition, made })
             }
         }
     }
@@ -232,6 +269,7 @@ impl Register {
     fn changed(&mut self, change: &Change, value: Value) -> Option<Value> {
         let step = match change {
             Change::Set(value) => return Some(*value),
+            Change::Keep => return Some(value),
             Change::Add(step) => step,
         };
         let old = match &self.values[value as usize] {
@@ -246,6 +284,8 @@ impl Register {
 fn is_met(condition: Condition, state: State) -> bool {
     match condition {
         Condition::NoValue => state.value == NOTHING,
+        Condition::AnyValue => state.value != NOTHING,
+        Condition::HasLease(lease) => state.lease == lease,
         Condition::Is(Some(at)) => state.at == at && !state.is_hidden,
         Condition::Is(None) => state.is_hidden,
         Condition::Holds(value) => state.value == value,
@@ -257,39 +297,47 @@ impl Object for Register {
     type State = State;
 
     fn start(&self) -> State {
-        State { at: 0, value: NOTHING, is_hidden: false }
+        State { at: 0, value: NOTHING, is_hidden: false, lease: FOREVER, is_guessed: false }
     }
 
     fn apply(&mut self, op: &Op, state: State) -> Option<State> {
         match op {
-            Op::Read { at, value } => {
-                (state == State { at: *at, value: *value, is_hidden: false }).then_some(state)
+            Op::Read { at, value, lease, start } => {
+                let is_valid = lease.is_none_or(|lease| lease == state.lease)
+                    && self.lifetimes[state.lease as usize]
+                        .is_none_or(|lifetime| *start < lifetime.over_from_ns);
+                let is_same = (state.at, state.value) == (*at, *value) && !state.is_hidden;
+                (is_same && (is_valid || state.is_guessed)).then_some(state)
             }
             Op::Missing { after } => (state.at == *after && state.value == NOTHING).then_some(state),
-            Op::HiddenExpiry(value) => {
-                (state.value == *value).then_some(State { value: NOTHING, is_hidden: true, ..state })
+            Op::HiddenExpiry(lease) => {
+                (state.lease == *lease).then_some(State { at: state.at, is_hidden: true, ..self.start() })
             }
             Op::Refused(condition) => {
                 // A sweep changes the revision of a key that has no value.
                 let is_revision_known = !state.is_hidden && state.value != NOTHING;
-                let is_certain = *condition == Condition::NoValue || is_revision_known;
+                let is_certain =
+                    matches!(condition, Condition::NoValue | Condition::AnyValue) || is_revision_known;
                 (!is_certain || !is_met(*condition, state)).then_some(state)
             }
-            Op::Write { change, condition, made } => {
+            Op::Write { change, lease, condition, made } => {
                 if condition.is_some_and(|condition| !is_met(condition, state)) {
                     return None;
                 }
                 let (next, value) = (state.at + 1, self.changed(change, state.value)?);
                 let is_next = match made {
                     // Every known revision appeared in a response, so none can be skipped.
-                    Some(made) if *made != (next, value) => return None,
+                    Some(made) if *made != (next, value) && *made != (next, UNREPORTED) => return None,
                     Some(_) => true,
                     None => {
                         let known = self.known.get(next as usize);
                         known.is_some_and(|known| !known.is_acknowledged && known.value == value)
                     }
                 };
-                Some(State { at: if is_next { next } else { state.at }, value, is_hidden: !is_next })
+                let is_guessed =
+                    value != NOTHING && (is_next && made.is_none() || lease.is_none() && state.is_guessed);
+                let (at, lease) = (if is_next { next } else { state.at }, lease.unwrap_or(state.lease));
+                Some(State { at, value, is_hidden: !is_next, lease, is_guessed })
             }
         }
     }

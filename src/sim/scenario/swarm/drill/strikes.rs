@@ -42,6 +42,8 @@ pub enum Strike {
     Full,
     ReadErrors,
     Rot,
+    /// Both copies of the layout file are damaged.
+    LostLayouts,
     Wipe,
     Replace,
     Restore,
@@ -113,6 +115,7 @@ impl Round<'_> {
             (format!("{at}, for = '{}ms'", log(draws, 8, 63)), format!("{at}, for = '{lasts}ms'"));
         let power =
             format!("{briefly}, on = 'now', lose = '{}'", pick(draws, &["unsynced", "unsynced", "torn"]));
+        let rot = |what| format!("rot = {{ {at}, {node}, {what} }}\ncrash = {{ {power}, {node} }}");
         let apart: Vec<&[String]> = self.names.chunks(1).collect();
         match strike {
             Strike::Rest => String::new(),
@@ -153,9 +156,8 @@ impl Round<'_> {
                 "error = {{ {lasting}, {node}, on = 'read', share = '{}%' }}",
                 pick(draws, &[30, 100])
             ),
-            Strike::Rot => {
-                format!("rot = {{ {at}, {node}, bits = 1, files = 'any' }}\ncrash = {{ {power}, {node} }}")
-            }
+            Strike::Rot => rot("bits = 1, files = 'any'"),
+            Strike::LostLayouts => rot("bits = 8, files = 'layouts'"),
             Strike::Wipe => format!("wipe = {{ {briefly}, {node} }}"),
             Strike::Restore => {
                 format!("restore = {{ {briefly}, {node}, age = '{}ms' }}", log(draws, 256, start - FORMED))

@@ -42,6 +42,9 @@ pub const THEMES: [&Theme; 24] = [
     &STALE_ADDRESSES,
 ];
 
+/// Themes for code that no other world runs. They have their own draw, so adding one leaves the other drills unchanged.
+pub const CORNERS: [&Theme; 5] = [&RENEWALS, &LAPSES, &FULL_KEYS, &MERGERS, &LOST_LAYOUTS];
+
 /// Nodes lose what they have not synced, after others may have seen it.
 const POWER_CUTS: Theme = Theme {
     nodes: &[3, 3, 5],
@@ -280,4 +283,49 @@ const STALE_ADDRESSES: Theme = Theme {
     first: &[MissedWrites],
     second: &[Wipe, Wipe, Rot, Move],
     handicaps: &[Misrouting, Strict, NoHints, RareExchange],
+};
+
+/// Rival proposers renew a lease just as it expires.
+const RENEWALS: Theme = Theme {
+    workloads: &[Leases],
+    first: &[Rivalry, Split, LostReplies, WrongClock],
+    handicaps: &[Jitter, Sweeps, SlowDisks],
+    ..DUELS
+};
+
+/// Leases expire and are swept while their replicas change.
+const LAPSES: Theme = Theme {
+    nodes: &[3, 4, 5],
+    beat: (1_024, 4_000),
+    workloads: &[Leases],
+    first: &[Move, Stragglers, Pause, MissedWrites],
+    second: &[Rest, Wipe, Full, Blackout, Resize],
+    handicaps: &[Sweeps, Cleanup],
+};
+
+/// Replicas and stand-ins fill a key independently, so its merged copy exceeds the limit for a write.
+const FULL_KEYS: Theme = Theme {
+    nodes: &[3, 5, 7],
+    beat: (2_048, 4_000),
+    workloads: &[Siblings],
+    first: &[Shatter, Shatter, Split],
+    second: &[Rest, Rest, Move, Wipe, Crash],
+    handicaps: &[Sloppy, WeakQuorums, Sweeps],
+};
+
+/// Two clusters merge keys that are more than plain values.
+const MERGERS: Theme = Theme {
+    workloads: &[Registers, Leases, Types, Contended, Scripts],
+    second: &[Rest, Crash, Full, LostLayouts],
+    ..SCHISMS
+};
+
+/// A node keeps its data, but forgets which cluster and layout the data belongs to.
+const LOST_LAYOUTS: Theme = Theme {
+    nodes: &[3, 4, 5],
+    beat: (2_048, 4_000),
+    workloads: &[Cold, Deletes, Registers],
+    first: &[Split, Move, Leave, Resize],
+    second: &[LostLayouts],
+    handicaps: &[SlowTransfers, Sweeps],
 };

@@ -13,6 +13,9 @@ const ACTIONS: u64 = 1_000;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
     Registers,
+    Leases,
+    /// Writes to one or two keys hardly ever replace anything.
+    Siblings,
     Contexts,
     Sessions,
     Plain,
@@ -35,6 +38,8 @@ impl Workload {
         let draws = &mut draft.stream("drill", "clients", 0);
         let (mixes, fewest, most): (&[&str], _, _) = match self {
             Self::Registers => (&["strong = 1", "strong = 1", "strong = 2, lock = 1", "getset = 1"], 1, 7),
+            Self::Leases => (&["lease = 1"], 2, 127),
+            Self::Siblings => (&["add = 20, get = 1", "add = 200, get = 9, update = 1, put = 1"], 1, 2),
             Self::Contexts => (&["get = 1, update = 2", "get = 1, update = 2, add = 2, stale = 1"], 8, 63),
             Self::Sessions => (&["get = 6, update = 3, recreate = 1"], 2, 31),
             Self::Plain => (&["get = 1, put = 1", "get = 3, put = 4, delete = 1"], 64, 255),
@@ -60,8 +65,9 @@ impl Workload {
             _ => ACTIONS,
         };
         // With few clients, all of them would soon be waiting for the victim of a strike.
-        let count = if self == Self::Registers { 16 } else { 64 };
+        let count = if matches!(self, Self::Registers | Self::Leases) { 16 } else { 64 };
         let think = 2 * count * stage.end / actions;
+        let bytes = if self == Self::Siblings { pick(draws, &[64, 64, 64, 10_240]) } else { 64 };
         let mut push = |mix: &str, start: u64, stop: u64| {
             let group = format!(
                 "{habits}
@@ -70,7 +76,7 @@ impl Workload {
                  stop = '{stop}ms'
                  think = {{ min = '0ms', max = '{think}ms' }}
                  timeout = '500ms'
-                 value_bytes = {{ min = 8, max = 64 }}
+                 value_bytes = {{ min = 8, max = {bytes} }}
                  mix = {{ {mix} }}"
             );
             draft.push("clients", &group);

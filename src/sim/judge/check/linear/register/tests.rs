@@ -8,12 +8,12 @@ use crate::causal::dot::{Dot, last_before};
 use crate::causal::register::ACTOR;
 use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::check::linear::judge;
-use crate::sim::world::operation::Lifetime;
 
 /// An operation, its start and end times, and the revision in its response. The end time is 0 if there was no response.
 ///
 /// An operation has one of these forms: `put a`, `del`, `incr 2 5` (adds 2 and returns 5), `get a`, or `get` (returns
-/// nothing). It may have a condition (`del if 3`). The revision of a rejected operation is `NO`.
+/// nothing). It may have a condition (`del if 3`). The revision of a rejected operation is `NO`. `expire` and
+/// `keepttl a` are also allowed, and an operation may end with an expiry time (`put a until 9`).
 type Line = (&'static str, u64, u64, u64);
 
 const NO: u64 = u64::MAX;
@@ -23,10 +23,14 @@ fn token(revision: u64) -> Bytes {
 }
 
 fn operation(&(what, start, end, revision): &Line) -> Operation {
+    let (what, until) =
+        what.split_once(" until ").map_or((what, None), |(what, time)| (what, time.parse().ok()));
     let (what, condition) = what.split_once(" if ").map_or((what, None), |(what, seen)| (what, Some(seen)));
     let words: Vec<&str> = what.split(' ').collect();
     let (kind, result) = match words[..] {
         ["put", _] => (Kind::Put, 0),
+        ["expire"] => (Kind::Expire, 1),
+        ["keepttl", _] => (Kind::KeepTtl, 0),
         ["del"] => (Kind::Delete, 1),
         ["incr", _, result] => (Kind::Incr, result.parse().expect("a number")),
         _ => (Kind::Get, 0),
@@ -56,7 +60,7 @@ fn operation(&(what, start, end, revision): &Line) -> Operation {
         expected: None,
         context: condition.map(|seen| token(seen.parse().expect("a number"))),
         request: None,
-        lifetime: None,
+        lifetime: until.map(|until| Lifetime::new(Instant(until), Default::default())),
         node: 1,
         due: Instant(start),
         start: Instant(start),
@@ -152,4 +156,27 @@ fn a_strong_key_without_revisions_is_judged_as_an_ordinary_key() {
     let mut history = vec![operation(&("put a", 1, 2, 3)), operation(&("get a", 3, 4, 0))];
     history[0].result = End::Done;
     assert_eq!(judge(ClusterId(1), &history).held, Held::Holds);
+}
+
+#[test]
+fn a_value_expires_at_the_time_that_was_set_last() {
+    let (renewed, unanswered) = (("expire until 20", 3, 4, 5), ("expire until 20", 3, 0, 0));
+    for (second, third, expected) in [
+        (renewed, ("get a until 20", 15, 16, 5), Held::Holds),
+        (renewed, ("get a until 10", 5, 6, 5), Held::Broken),
+        (renewed, ("put b if 0", 15, 16, 9), Held::Broken),
+        (renewed, ("put b if 0", 21, 22, 9), Held::Holds),
+        (renewed, ("get a", 21, 22, 5), Held::Broken),
+        (renewed, ("expire", 15, 16, NO), Held::Broken),
+        (renewed, ("expire", 21, 22, NO), Held::Holds),
+        (unanswered, ("get a", 15, 16, 5), Held::Holds),
+        (unanswered, ("put b if 0", 15, 16, 9), Held::Holds),
+        (("expire", 3, 4, 5), ("get", 21, 22, 7), Held::Broken),
+        (("keepttl b", 3, 4, 5), ("get", 11, 12, 7), Held::Holds),
+        (("keepttl b", 3, 4, 5), ("get b", 11, 12, 5), Held::Broken),
+        (("del", 3, 4, 5), ("expire", 5, 6, 7), Held::Broken),
+    ] {
+        let history = [("put a until 10", 1, 2, 3), second, third].map(|line| operation(&line));
+        assert_eq!(judge(ClusterId(1), &history).held, expected, "{second:?}, {third:?}");
+    }
 }
