@@ -82,6 +82,10 @@ mutants-worlds *args:
 mutants-causes *names:
     tests/mutants/causes {{names}}
 
+# List the lines of the core that random worlds never run.
+lines seeds="0..1000":
+    tests/mutants/lines {{seeds}}
+
 # Apply small random mutations to the core and show which tests catch them. The commit hash seeds the mutations.
 mutants-sampled count="50":
     tests/mutants/sampled {{count}}

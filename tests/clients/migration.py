@@ -66,7 +66,7 @@ def check(redis, node, port, count):
         assert (reply, read(redis, "back")) == (OK, original), f"seed {seed}: Redis got a different value back"
     # Redis keeps a key that the cluster refuses, and so does the cluster.
     for name, key, *rest in (
-        ["RPUSH", "list", 1], ["ZADD", "sorted", 1, 1], ["XADD", "stream", "*", 1, 1], ["SADD", "strong:set", 1],
+        ["RPUSH", "list" * 20, 1], ["ZADD", "sorted", 1, 1], ["XADD", "stream", "*", 1, 1], ["SADD", "strong:set", 1],
         ["SET", "long", "x" * 200_000], ["SET", "huge", "x" * 2_000_000], ["SADD", "many", *range(9000)],
         ["HSET", "field", "x" * 2000, 1], ["SET", "incompressible", random.randbytes(2_000_000)],
     ):

@@ -32,7 +32,7 @@ use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 use crate::real::redis::spec::{Run, Spec};
 use crate::real::redis::users::User;
-use crate::real::redis::word::{quoted, upper};
+use crate::real::redis::word::{quoted, quoted_key, upper};
 use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
 
@@ -89,7 +89,7 @@ fn run(spec: &Spec, args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Res
         let error = format!(
             "REJECTED no value can exceed {VALUE_MAX} bytes: split the one in {} '{}'",
             spec.name,
-            quoted(args[0])
+            quoted_key(args[0])
         );
         return if spec.name == "WATCH" { Ok(Action::Watch(Err(error))) } else { Err(error) };
     }
@@ -104,7 +104,7 @@ fn run(spec: &Spec, args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Res
 
 /// Handles the subcommands that no parser recognises: `HELP`, and those that exist only in Redis.
 fn subcommand(spec: &Spec, args: &[&[u8]]) -> Option<Result<Action, String>> {
-    let (name, verb) = (spec.name, upper(args.first()?));
+    let (name, verb) = (spec.name, upper(args.first().filter(|verb| verb.len() < 32)?));
     if verb == "HELP" && refused::has_subcommands(name.as_bytes()) {
         return Some(catalogue::help(&[name.as_bytes()]).map(Action::Reply));
     }

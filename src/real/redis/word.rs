@@ -3,6 +3,8 @@
 use std::borrow::ToOwned;
 use std::string::{String, ToString};
 
+use crate::base::limits::KEY_MAX;
+
 pub const SYNTAX: &str = "ERR syntax error";
 
 /// Returns the word in upper case, for comparison with a keyword. Keywords are ASCII, so a non-ASCII word never matches
@@ -32,4 +34,9 @@ pub fn integer(word: &[u8]) -> Result<i64, String> {
 /// Returns whether the word matches `keyword`, ignoring case.
 pub fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())
+}
+
+/// Like [`quoted`], but never shortens a valid key.
+pub fn quoted_key(key: &[u8]) -> impl core::fmt::Display {
+    key.get(..KEY_MAX).unwrap_or(key).escape_ascii()
 }

@@ -20,7 +20,7 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Show;
 use crate::real::redis::spec::{ONE, Spec};
 use crate::real::redis::task::Task;
-use crate::real::redis::word::{SYNTAX, integer, quoted, upper};
+use crate::real::redis::word::{SYNTAX, integer, quoted_key, upper};
 
 const RESTORES: &str =
     "Requires `REPLACE`. Accepts strings, sets and hashes, and ignores `IDLETIME` and `FREQ`.";
@@ -51,7 +51,7 @@ fn restore(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
         let max = siblings_bytes_max(node.server.node.value_max as usize);
         // `MIGRATE` sends many keys but reports only the first error, so the error has to name its key.
-        let with_key = |error| format!("{error} (key '{}')", quoted(&key));
+        let with_key = |error| format!("{error} (key '{}')", quoted_key(&key));
         let content = dump::decode(&payload, max).map_err(|flaw| match flaw {
             Flaw::Checksum => "ERR DUMP payload version or checksum are wrong".into(),
             Flaw::Malformed => "ERR Bad data format".into(),

@@ -44,9 +44,6 @@ pub struct State {
     /// Whether the key is at a hidden revision newer than the last known one.
     is_hidden: bool,
     lease: Lease,
-    /// Whether the lease comes from an unanswered write that was assumed to have created a known revision. Another
-    /// write with the same value but a different lifetime may have done so instead.
-    is_guessed: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -54,14 +51,18 @@ pub enum Op {
     Read {
         at: Place,
         value: Value,
-        /// The lease that the read reports. A history need not include it.
         lease: Option<Lease>,
         start: u64,
     },
     /// A read that found no value after the tombstone had been swept.
-    Missing { after: Place },
+    Missing {
+        after: Place,
+    },
     /// A write that was rejected because its condition was not met.
-    Refused(Condition),
+    Refused {
+        condition: Condition,
+        start: u64,
+    },
     Write {
         change: Change,
         /// The new lease, or `None` if the write keeps the current one.
@@ -76,7 +77,8 @@ pub enum Op {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     NoValue,
-    AnyValue,
+    /// Requires a value whose lifetime had not ended at this time.
+    LiveAt(u64),
     HasLease(Lease),
     /// Requires the key to be at this revision. The index is `None` if the revision does not appear in any response.
     Is(Option<Place>),
@@ -95,6 +97,7 @@ pub enum Change {
 struct Known {
     revision: u64,
     value: Value,
+    lease: Option<Lease>,
     /// Whether the write that created the revision was acknowledged.
     is_acknowledged: bool,
     /// The start time of the last operation that needs this revision.
@@ -110,6 +113,8 @@ pub struct Register {
     numbers: Map<Option<Bytes>, Value>,
     lifetimes: Vec<Option<Lifetime>>,
     leases: Map<Option<Lifetime>, Lease>,
+    /// Whether reads report lifetimes. A history file need not include them.
+    reports_leases: bool,
 }
 
 /// Returns whether the operations are on a strong key and their responses include revisions. Histories from other
@@ -124,22 +129,24 @@ pub fn is_meant(operations: &[&Operation]) -> bool {
 
 /// Returns a single-copy model of a strong key, along with the key's operations. Uninformative operations are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Span<Op>>) {
-    let mut register = Register::default();
+    let reports_leases = operations.iter().any(|one| !one.is_write() && one.lifetime.is_some());
+    let mut register = Register { reports_leases, ..Register::default() };
     assert!(register.lease(None) == FOREVER, "the absence of a lifetime must have ID 0");
     assert!(register.number(None) == NOTHING, "the absence of a value must have ID 0");
-    let never = Known { revision: 0, value: NOTHING, is_acknowledged: true, needed_last: 0 };
+    let never = Known { revision: 0, value: NOTHING, lease: None, is_acknowledged: true, needed_last: 0 };
     let mut known = SortedMap::from([(0, never)]);
     for operation in operations {
         let Some((revision, value)) = register.seen(cluster, operation) else { continue };
         let is_acknowledged = operation.is_write();
-        let new = Known { revision, value, is_acknowledged, needed_last: 0 };
+        let new =
+            Known { revision, value, lease: register.reported(operation), is_acknowledged, needed_last: 0 };
         known.entry(revision).or_insert(new).is_acknowledged |= is_acknowledged;
     }
     register.known = known.into_values().collect();
     let mut spans = Vec::new();
     for (operation, window) in operations.iter().zip(windows(operations)) {
         let Some((start, end)) = window else { continue };
-        let Some(op) = register.meaning(cluster, operation) else { continue };
+        let Some(op) = register.meaning(cluster, operation, start) else { continue };
         let needed = match &op {
             Op::Read { at, .. } => Some(*at),
             Op::Write { condition: Some(Condition::Is(at)), made: Some(_), .. } => *at,
@@ -187,6 +194,11 @@ impl Register {
         expiries
     }
 
+    /// Returns the lease that a read has found, if the history shows it.
+    fn reported(&mut self, operation: &Operation) -> Option<Lease> {
+        (self.reports_leases && !operation.is_write()).then(|| self.lease(operation.lifetime))
+    }
+
     fn lease(&mut self, lifetime: Option<Lifetime>) -> Lease {
         *self.leases.get_or_insert_with(lifetime, || {
             self.lifetimes.push(lifetime);
@@ -226,27 +238,24 @@ impl Register {
         self.known.binary_search_by_key(&revision, |known| known.revision).ok().map(|place| place as Place)
     }
 
-    fn meaning(&mut self, cluster: ClusterId, operation: &Operation) -> Option<Op> {
+    fn meaning(&mut self, cluster: ClusterId, operation: &Operation, start: u64) -> Option<Op> {
         let condition = operation.context.as_ref().filter(|_| operation.is_write()).map(|token| {
             let clock = context::open(cluster, &operation.key, token).unwrap_or_default();
             if clock.is_empty() { Condition::NoValue } else { Condition::Is(self.place(revision(&clock))) }
         });
         let condition =
             condition.or_else(|| Some(Condition::Holds(self.number(operation.expected.clone()?))));
-        let condition = condition.or((operation.kind == Kind::Expire).then_some(Condition::AnyValue));
+        let condition = condition.or((operation.kind == Kind::Expire).then_some(Condition::LiveAt(start)));
         let lease = Some(self.lease(operation.lifetime));
         let made =
             self.seen(cluster, operation).and_then(|(revision, value)| Some((self.place(revision)?, value)));
         match (operation.kind, &operation.result) {
-            (_, End::Rejected(Some(Rejection::Changed))) => condition.map(Op::Refused),
+            (_, End::Rejected(Some(Rejection::Changed))) => {
+                condition.map(|condition| Op::Refused { condition, start })
+            }
             _ if operation.class() == Class::Rejected => None,
             (Kind::Get, End::Found { context, .. }) => Some(match made {
-                Some((at, value)) => Op::Read {
-                    at,
-                    value,
-                    lease: lease.filter(|&lease| lease != FOREVER),
-                    start: operation.start.0,
-                },
+                Some((at, value)) => Op::Read { at, value, lease: self.reported(operation), start },
                 None => {
                     let clock = context::open(cluster, &operation.key, context).unwrap_or_default();
                     let later = self.known.partition_point(|known| known.revision <= revision(&clock));
@@ -279,16 +288,23 @@ impl Register {
         let sum = old.checked_add(*step)?;
         Some(self.number(Some(Bytes::from(sum.to_string().as_str()))))
     }
-}
 
-fn is_met(condition: Condition, state: State) -> bool {
-    match condition {
-        Condition::NoValue => state.value == NOTHING,
-        Condition::AnyValue => state.value != NOTHING,
-        Condition::HasLease(lease) => state.lease == lease,
-        Condition::Is(Some(at)) => state.at == at && !state.is_hidden,
-        Condition::Is(None) => state.is_hidden,
-        Condition::Holds(value) => state.value == value,
+    /// Returns whether the key has a value that may still have been valid at `time`. Unless reads report their leases,
+    /// the search cannot tell which unanswered write has set the current one.
+    fn is_live(&self, state: State, time: u64) -> bool {
+        let lifetime = self.lifetimes[state.lease as usize].filter(|_| self.reports_leases);
+        state.value != NOTHING && lifetime.is_none_or(|lifetime| time < lifetime.over_from_ns)
+    }
+
+    fn is_met(&self, condition: Condition, state: State) -> bool {
+        match condition {
+            Condition::NoValue => state.value == NOTHING,
+            Condition::LiveAt(time) => self.is_live(state, time),
+            Condition::HasLease(lease) => state.lease == lease,
+            Condition::Is(Some(at)) => state.at == at && !state.is_hidden,
+            Condition::Is(None) => state.is_hidden,
+            Condition::Holds(value) => state.value == value,
+        }
     }
 }
 
@@ -297,47 +313,51 @@ impl Object for Register {
     type State = State;
 
     fn start(&self) -> State {
-        State { at: 0, value: NOTHING, is_hidden: false, lease: FOREVER, is_guessed: false }
+        State { at: 0, value: NOTHING, is_hidden: false, lease: FOREVER }
     }
 
     fn apply(&mut self, op: &Op, state: State) -> Option<State> {
         match op {
             Op::Read { at, value, lease, start } => {
                 let is_valid = lease.is_none_or(|lease| lease == state.lease)
-                    && self.lifetimes[state.lease as usize]
-                        .is_none_or(|lifetime| *start < lifetime.over_from_ns);
+                    && (*value == NOTHING || self.is_live(state, *start));
                 let is_same = (state.at, state.value) == (*at, *value) && !state.is_hidden;
-                (is_same && (is_valid || state.is_guessed)).then_some(state)
+                (is_same && is_valid).then_some(state)
             }
             Op::Missing { after } => (state.at == *after && state.value == NOTHING).then_some(state),
             Op::HiddenExpiry(lease) => {
                 (state.lease == *lease).then_some(State { at: state.at, is_hidden: true, ..self.start() })
             }
-            Op::Refused(condition) => {
+            Op::Refused { condition: Condition::NoValue, start } => {
+                self.is_live(state, *start).then_some(state)
+            }
+            Op::Refused { condition: Condition::LiveAt(_), .. } => (state.value == NOTHING).then_some(state),
+            Op::Refused { condition, .. } => {
                 // A sweep changes the revision of a key that has no value.
                 let is_revision_known = !state.is_hidden && state.value != NOTHING;
-                let is_certain =
-                    matches!(condition, Condition::NoValue | Condition::AnyValue) || is_revision_known;
-                (!is_certain || !is_met(*condition, state)).then_some(state)
+                (!is_revision_known || !self.is_met(*condition, state)).then_some(state)
             }
             Op::Write { change, lease, condition, made } => {
-                if condition.is_some_and(|condition| !is_met(condition, state)) {
+                if condition.is_some_and(|condition| !self.is_met(condition, state)) {
                     return None;
                 }
                 let (next, value) = (state.at + 1, self.changed(change, state.value)?);
+                let lease = lease.unwrap_or(state.lease);
                 let is_next = match made {
                     // Every known revision appeared in a response, so none can be skipped.
                     Some(made) if *made != (next, value) && *made != (next, UNREPORTED) => return None,
                     Some(_) => true,
                     None => {
                         let known = self.known.get(next as usize);
-                        known.is_some_and(|known| !known.is_acknowledged && known.value == value)
+                        known.is_some_and(|known| {
+                            !known.is_acknowledged
+                                && known.value == value
+                                && known.lease.is_none_or(|it| it == lease)
+                        })
                     }
                 };
-                let is_guessed =
-                    value != NOTHING && (is_next && made.is_none() || lease.is_none() && state.is_guessed);
-                let (at, lease) = (if is_next { next } else { state.at }, lease.unwrap_or(state.lease));
-                Some(State { at, value, is_hidden: !is_next, lease, is_guessed })
+                let at = if is_next { next } else { state.at };
+                Some(State { at, value, is_hidden: !is_next, lease })
             }
         }
     }
