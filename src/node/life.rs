@@ -87,9 +87,11 @@ pub fn on_gossip(
         }
     }
     let (from, own) = (sender.node, shared.identity.generation);
-    // A stale DNS record can bring this node a mark that was meant for another.
-    let earlier = testimony.earlier.filter(|_| gossip.answers(shared.identity.node));
-    let testimony = &Testimony { earlier, ..*testimony };
+    // A stale DNS record can bring this node a mark that was meant for another. Answering with a mark of its own could
+    // start an endless chain of misrouted replies.
+    if testimony.earlier.is_some() && !gossip.answers(shared.identity.node) {
+        return Ok(());
+    }
     if cluster.witness.is_old_copy(testimony) && own.count < u32::MAX {
         env.out.facts.push(Fact::OldCopyNoticed);
         begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;
