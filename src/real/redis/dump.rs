@@ -2,7 +2,7 @@
 //!
 //! A payload consists of a type byte, the value as it would appear in an RDB file, a version and a checksum.
 
-mod input;
+pub mod input;
 mod packed;
 
 use std::vec;
@@ -14,7 +14,7 @@ use crate::base::bytes::Bytes;
 use crate::causal::types::part::OVERHEAD;
 use crate::causal::types::view::Leaf;
 use crate::real::redis::held::{Content, text_of};
-use input::Input;
+use input::{Flaw, Input, Strings};
 
 const STRING: u8 = 0;
 const SET: u8 = 2;
@@ -27,16 +27,6 @@ const SET_LISTPACK: u8 = 20;
 const VERSION: u16 = 6;
 
 static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
-
-/// The reason why a payload cannot be restored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flaw {
-    Checksum,
-    Malformed,
-    TooLarge,
-    /// The store has no equivalent of this kind of value.
-    Unsupported(&'static str),
-}
 
 /// Returns the payload for a value, or `None` if Redis has no such value, as with a hash that contains a set.
 pub fn encode(content: &Content) -> Option<Vec<u8>> {
@@ -102,11 +92,6 @@ pub fn decode(payload: &[u8], max: usize) -> Result<Content, Flaw> {
     };
     if input.0.is_empty() { Ok(content) } else { Err(Flaw::Malformed) }
 }
-
-/// A sequence of strings that is decoded on demand.
-trait Strings: Iterator<Item = Result<Bytes, Flaw>> {}
-
-impl<I: Iterator<Item = Result<Bytes, Flaw>>> Strings for I {}
 
 fn set(strings: impl Strings, max: usize) -> Result<Content, Flaw> {
     Ok(Content::Set(elements(strings, max)?.into_iter().map(|[member]| member).collect()))

@@ -1,5 +1,6 @@
 //! Generic commands that work on keys of any type.
 
+use core::future::ready;
 use std::borrow::ToOwned;
 use std::collections::HashSet;
 use std::string::String;
@@ -11,9 +12,10 @@ use crate::causal::types::view::Leaf;
 use crate::node::request::Command;
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
+use crate::real::redis::change::change;
 use crate::real::redis::commands::connection::check_database;
-use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, atomically};
-use crate::real::redis::commands::{BOTH, wrong_number};
+use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, condition};
+use crate::real::redis::commands::{BOTH, owned, wrong_number};
 use crate::real::redis::condition::Condition;
 use crate::real::redis::held::{Content, Held, text_of};
 use crate::real::redis::keys::Touch;
@@ -24,6 +26,7 @@ use crate::real::redis::shape::{Shape, Show};
 use crate::real::redis::spec::{ALL, ONE, Spec, TWO};
 use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
+use crate::ring::strong::StrongPrefixes;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("DEL", -2, "write", ALL, delete).but(BOTH),
@@ -60,6 +63,18 @@ fn delete(keys: &[&[u8]]) -> Result<Action, String> {
     let keys = keys.iter().filter(|key| seen.insert(**key));
     let delete = |key: &&[u8]| request(key, Command::Delete { context: None });
     Ok(Action::ask(Shape::Del, keys.map(delete).collect()))
+}
+
+/// Returns an action that runs a command as a single change to a strong key.
+fn atomically(name: &'static str, args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
+    condition(args[0], strong)?;
+    let args = owned(args);
+    Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&args[0])], async move |node| {
+        let words: Vec<&[u8]> = [name.as_bytes()].into_iter().chain(args.iter().map(|arg| &**arg)).collect();
+        let reply =
+            change(&node, &args[0], None, |mut copy| ready(copy.call(&words).map(|reply| (reply, copy))));
+        Ok(reply.await?.unwrap_or(Value::Null))
+    })))
 }
 
 fn exists(keys: &[&[u8]]) -> Result<Action, String> {

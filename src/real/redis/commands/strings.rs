@@ -1,12 +1,10 @@
 //! String commands.
 
-use core::future::ready;
 use std::borrow::ToOwned;
 use std::collections::HashSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec;
-use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
@@ -14,8 +12,7 @@ use crate::base::limits::VALUE_MAX;
 use crate::base::time::WallTime;
 use crate::node::request::{Alteration, Command, Expiry, Request};
 use crate::real::redis::action::{Action, Requests, get, request};
-use crate::real::redis::change::change;
-use crate::real::redis::commands::{owned, wrong_number};
+use crate::real::redis::commands::wrong_number;
 use crate::real::redis::condition::Condition;
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::keys::Touch;
@@ -124,7 +121,17 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     let exists = match only_if {
         None => None,
         Some(Condition::Exists(exists)) => condition(args[0], strong).map(|()| Some(exists))?,
-        Some(_) => return atomically("SET", args, strong),
+        Some(test @ (Condition::Equals(other) | Condition::DiffersFrom(other))) => {
+            condition(args[0], strong)?;
+            let (value, other) = (Bytes::new(args[1]), Some(Bytes::new(other)));
+            let must_match = matches!(test, Condition::Equals(_));
+            return Ok(modify(args[0], expiry, move |old| {
+                let next = ((old == other) == must_match).then(|| value.clone());
+                let reply =
+                    if gets { old.map(Value::Bulk) } else { next.as_ref().map(|_| Value::Simple("OK")) };
+                Ok((next, reply.unwrap_or(Value::Null)))
+            }));
+        }
     };
     let (key, value) = (args[0], args[1]);
     Ok(match (exists, gets) {
@@ -136,18 +143,6 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
         }
         (Some(_), true) => Action::ask(Shape::Old, Few::one(swap(key, Some(value), expiry, exists))),
     })
-}
-
-/// Returns an action that runs a command as a single change to a strong key.
-pub fn atomically(name: &'static str, args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
-    condition(args[0], strong)?;
-    let args = owned(args);
-    Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&args[0])], async move |node| {
-        let words: Vec<&[u8]> = [name.as_bytes()].into_iter().chain(args.iter().map(|arg| &**arg)).collect();
-        let reply =
-            change(&node, &args[0], None, |mut copy| ready(copy.call(&words).map(|reply| (reply, copy))));
-        Ok(reply.await?.unwrap_or(Value::Null))
-    })))
 }
 
 /// Returns a request that replaces or deletes the value of a register; see [`Alteration::Swap`].

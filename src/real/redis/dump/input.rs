@@ -3,10 +3,25 @@
 use std::string::ToString;
 use std::vec::Vec;
 
-use super::{Flaw, Strings};
 use crate::base::bytes::Bytes;
 
+/// The reason why a payload cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flaw {
+    Checksum,
+    Malformed,
+    TooLarge,
+    /// The store has no equivalent of this kind of value.
+    Unsupported(&'static str),
+}
+
+/// A sequence of strings that is decoded on demand.
+pub trait Strings: Iterator<Item = Result<Bytes, Flaw>> {}
+
+impl<I: Iterator<Item = Result<Bytes, Flaw>>> Strings for I {}
+
 /// The bytes that have not been read yet.
+#[derive(Debug)]
 pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {

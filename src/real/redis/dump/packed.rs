@@ -1,7 +1,6 @@
 //! The encodings in which Redis packs a small set or hash into a single string.
 
-use super::input::{Input, decimal};
-use super::{Flaw, Strings};
+use super::input::{Flaw, Input, Strings, decimal};
 use crate::base::bytes::Bytes;
 
 const END: u8 = 0xff;

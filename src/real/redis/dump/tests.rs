@@ -7,7 +7,8 @@ use proptest::sample::{Index, select};
 use super::*;
 
 const MAX: usize = 1 << 18;
-const WORDS: &str = "-1 0 12 -128 4095 -4096 -32768 8388607 -2147483648 9223372036854775807 text abababababababababababababab";
+const WORDS: &str = "-1 0 12 -128 4095 -4096 -32768 8388607 -2147483648 9223372036854775807 text \
+    abababababababababababababab";
 /// What Redis 6.2 dumps after `HSET k WORDS`.
 const ZIPLIST: &str = "DcNAQ0BaBFoAAAA7IAMTDAAA/v8D8QL9Av6AA8D/DwTAAPAgAweABPD//38F0CAhA4AG4P+AAAp/CgR0ZXh0\
     BhxhYuAQAQFi/wkAN2rXOasAY9M=";
