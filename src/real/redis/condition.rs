@@ -2,7 +2,7 @@
 
 use std::string::String;
 
-use crate::real::redis::word::{SYNTAX, upper};
+use crate::real::redis::word::{SYNTAX, is};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition<'a> {
@@ -15,12 +15,12 @@ impl<'a> Condition<'a> {
     /// If `words` begins with a condition, removes and returns it.
     pub fn take(words: &mut &[&'a [u8]]) -> Result<Option<Condition<'a>>, String> {
         let [word, rest @ ..] = *words else { return Ok(None) };
-        let (condition, rest) = match (upper(word).as_str(), rest) {
-            ("NX", _) => (Condition::Exists(false), rest),
-            ("XX", _) => (Condition::Exists(true), rest),
-            ("IFEQ", [value, rest @ ..]) => (Condition::Equals(value), rest),
-            ("IFNE", [value, rest @ ..]) => (Condition::DiffersFrom(value), rest),
-            ("IFDEQ" | "IFDNE", _) => {
+        let (condition, rest) = match rest {
+            _ if is(word, "NX") => (Condition::Exists(false), rest),
+            _ if is(word, "XX") => (Condition::Exists(true), rest),
+            [value, rest @ ..] if is(word, "IFEQ") => (Condition::Equals(value), rest),
+            [value, rest @ ..] if is(word, "IFNE") => (Condition::DiffersFrom(value), rest),
+            _ if is(word, "IFDEQ") || is(word, "IFDNE") => {
                 return Err("UNSUPPORTED values cannot be compared by digest: use IFEQ or IFNE".into());
             }
             _ => return Ok(None),
