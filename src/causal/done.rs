@@ -221,4 +221,11 @@ mod tests {
         assert!(!done.is_valid());
         assert!(done.doomed(|_| true).len() <= 2 * (EDITS_MAX + 1));
     }
+
+    #[test]
+    fn a_valid_list_is_both_short_and_sorted() {
+        let list = |count| Done((0..count as u64).map(|number| entry(number, 1, number)).collect());
+        assert!(list(DONE_MAX).is_valid() && !list(DONE_MAX + 1).is_valid());
+        assert!(!Done([entry(2, 1, 2), entry(1, 1, 1)].into()).is_valid());
+    }
 }

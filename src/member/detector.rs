@@ -114,13 +114,15 @@ mod tests {
 
     #[test]
     fn a_forged_heartbeat_is_not_propagated() {
-        let mut charges = Charges::default();
-        charges.hear(NodeId(1), (ONE, 7), Instant(0));
-        charges.hear(NodeId(2), (ONE, u64::MAX), Instant(0));
-        assert!(charges.convict(3));
-        assert_eq!(charges.last(), Some((ONE, 7)));
-        assert!(charges.refute((ONE, 8)));
-        assert!(!charges.convict(3), "the lying peer alone should not convict the member");
+        for [honest, liar] in [[1, 2], [2, 1]] {
+            let mut charges = Charges::default();
+            charges.hear(NodeId(honest), (ONE, 7), Instant(0));
+            charges.hear(NodeId(liar), (ONE, u64::MAX), Instant(0));
+            assert!(charges.convict(3));
+            assert_eq!(charges.last(), Some((ONE, 7)));
+            assert!(charges.refute((ONE, 8)));
+            assert!(!charges.convict(3), "the lying peer alone should not convict the member");
+        }
     }
 
     #[test]

@@ -32,6 +32,10 @@ impl Load {
         usize::from(self.busy) > BUSY
     }
 
+    pub fn has_space(self) -> bool {
+        self.fill < 100
+    }
+
     /// Returns how far the node's load exceeds the policy's target.
     pub fn excess(self) -> usize {
         usize::from(self.busy).saturating_sub(TARGET)

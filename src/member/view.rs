@@ -296,6 +296,11 @@ impl ClusterView {
         2 * self.silent().filter(|&node| layout.member(node).is_some()).count() < layout.members().len()
     }
 
+    /// Returns when the current gossip round began.
+    pub fn last_beat(&self) -> Instant {
+        self.last_beat
+    }
+
     /// Returns the members known to keep hints, including this node if it keeps any.
     pub fn keepers(&self) -> &Keepers {
         &self.keepers

@@ -170,6 +170,15 @@ impl Context<'_> {
         node != self.me() && (self.responses.is_in_doubt(node, self.view.generation(node)) || is_displaced())
     }
 
+    /// Returns whether hints may still arrive for `target`. A former member that is down never reports that its hints
+    /// are gone.
+    pub fn awaits_hints(&self, target: NodeId) -> bool {
+        let is_member = |node| self.placement.is_some_and(|placement| placement.member(node).is_some());
+        let may_deliver = |node| !self.view.is_down(node) || is_member(node);
+        self.view.keepers().has_any_for(target)
+            && self.view.keepers().of([target]).into_iter().any(may_deliver)
+    }
+
     /// Returns whether `node` has restarted but has [not answered](Responses::is_unreached) since.
     pub fn is_unreached(&self, node: NodeId) -> bool {
         self.responses.is_unreached(node, self.view.generation(node))

@@ -432,6 +432,8 @@ impl Hints {
         ctx.end_op(op, deadline);
         if ack.is_none() {
             ctx.fact(Fact::HandoffRefused);
+            // A full disk would otherwise receive a whole window of hints in every round.
+            self.allowances.remove(&target);
             return self.index.failed(target, &key, version);
         }
         let took = ctx.now.mono.since(sent);

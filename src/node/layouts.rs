@@ -237,7 +237,7 @@ pub fn look_after(
     let is_whole = at.replica.is_whole(ctx) && !at.repair.verification.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
     let transfer = at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole);
-    // A rebuild that keeps failing has no progress to report between its attempts.
+    // A rebuild that keeps failing may have no progress to report between its attempts.
     let is_rebuilding = shared.identity.loss().is_some()
         && cluster.placement().is_some_and(|placement| placement.member(shared.identity.node).is_some());
     let standing = Standing {

@@ -61,6 +61,11 @@ impl Punctuality {
         self.answered.0 > time
     }
 
+    /// Returns the time of the latest evidence.
+    pub fn measured(self) -> Instant {
+        self.answered.0.max(self.unanswered.unwrap_or_default())
+    }
+
     /// Returns whether the latest response took longer than `limit`, or a later request has timed out.
     pub fn exceeds(self, limit: Duration) -> bool {
         self.answered.1 > limit || self.unanswered >= Some(self.answered.0)

@@ -23,6 +23,7 @@ use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::member::view::ClusterView;
+use crate::node::config::Config;
 use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
 use crate::node::resends::Resends;
@@ -39,6 +40,8 @@ const DISTANCE_UNKNOWN: Duration = Duration::from_millis(80);
 /// The number of usual syncs that a request waits for. A replica may have to finish one sync before it starts the next,
 /// and a change to a register takes two such steps.
 const SYNCS: u64 = 6;
+/// The number of gossip rounds for which the status reports a late write. No further write may come to clear it.
+const LATE_ROUNDS: u64 = 30;
 /// The number of writes needed to earn one token.
 const WRITES_PER_TOKEN: u32 = 20;
 /// The maximum number of tokens that a coordinator can accumulate.
@@ -200,9 +203,11 @@ impl Responses {
         self.idle.late(prompt(timeout), now)
     }
 
-    /// Returns whether `node` took too long for its latest write, given this request `timeout`, or never answered it.
-    pub fn stores_late(&self, node: NodeId, timeout: Duration) -> bool {
-        self.writes.punctuality(node).exceeds(timeout.divided(ROUND_TRIPS))
+    /// Returns whether `node` took too long for its latest write or never answered it, unless that was long ago.
+    pub fn stores_late(&self, node: NodeId, config: &Config, now: Instant) -> bool {
+        let (latest, timeout) = (self.writes.punctuality(node), config.consistency.timeout);
+        latest.exceeds(timeout.divided(ROUND_TRIPS))
+            && now.since(latest.measured() + timeout) < config.gossip_every.saturating_mul(LATE_ROUNDS)
     }
 
     /// Returns when the unanswered probe of `node` was sent, if there is one.

@@ -26,7 +26,8 @@ pub struct Status {
     pub layout: u32,
     /// Every member, every former member whose data is still needed, and every other node that is up.
     pub members: Vec<MemberStatus>,
-    /// The number of slots with a replica that is not up, or with fewer [complete copies](Look::copies) than replicas.
+    /// The number of slots with a replica that is not up or has no space for writes, or with fewer
+    /// [complete copies](Look::copies) than replicas.
     pub slots_short: u32,
     /// The number of hints that this node keeps for other nodes.
     pub hints: u64,
@@ -72,7 +73,7 @@ pub struct MemberStatus {
     /// Whether the node is up but does not reply to the reporting node, which hears of it only through other nodes or
     /// in one direction.
     pub has_broken_link: bool,
-    /// Whether the node is up but did not acknowledge the reporting node's latest write in time.
+    /// Whether the node is up but has recently been late with the reporting node's latest write.
     pub stores_late: bool,
     /// Whether the node is up and takes part in a layout change, but has not reported that it knows the new layout. A
     /// node whose disk is full or hangs cannot store a layout.
@@ -134,7 +135,7 @@ impl Look<'_> {
             },
             has_broken_link: self.is_usable(card.node) && cluster.links.is_broken(card.node),
             stores_late: self.is_usable(card.node)
-                && shared.responses.stores_late(card.node, shared.config.consistency.timeout),
+                && shared.responses.stores_late(card.node, &shared.config, cluster.view().last_beat()),
             lacks_layout: self.lacks_layout(card.node),
             keeps_hints: keepers.contains(&card.node),
             accusers: cluster.view().accusers(card.node),
@@ -199,7 +200,7 @@ impl Look<'_> {
             let mut is_short = self.copies(slot) < kept.clone().count();
             for &node in kept {
                 *owned.entry(node).or_default() += length;
-                is_short |= !self.is_usable(node);
+                is_short |= !self.is_usable(node) || !self.cluster.view().standing(node).load.has_space();
             }
             short += if is_short { length } else { 0 };
         }
@@ -213,12 +214,24 @@ impl Look<'_> {
             let standing = self.cluster.view().standing(node);
             match placement.gains(node, slot) {
                 true => placement.fetches(node, slot) && standing.whole == placement.id(),
-                false => !plan::is_restoring(node, placement, self.cluster.view()),
+                false => {
+                    !plan::is_restoring(node, placement, self.cluster.view())
+                        && !self.may_be_empty(node, placement)
+                }
             }
         };
         let counts =
             |&&node: &&NodeId| self.is_usable(node) && !placement.layout().is_lost(node) && has_data(node);
         placement.replicas(slot).iter().filter(counts).count()
+    }
+
+    /// Returns whether `node` may have lost its disk, although it reports no rebuild of its slots. Without a layout,
+    /// for example on a full disk, it cannot start one. During a change, a rebuild looks like an ordinary transfer.
+    fn may_be_empty(self, node: NodeId, placement: &Placement) -> bool {
+        let view = self.cluster.view();
+        let mut listed = placement.history().layouts().iter().filter_map(|layout| layout.member(node));
+        view.standing(node).whole.version == 0
+            && view.card(node).is_some_and(|card| listed.any(|member| member.birth != card.birth))
     }
 
     fn mean_load(self) -> Load {

@@ -176,7 +176,7 @@ pub fn written(value: &str) -> Siblings {
     siblings
 }
 
-fn gossip(node: u64, heartbeat: u64, standing: Standing) -> Gossip {
+pub fn gossip(node: u64, heartbeat: u64, standing: Standing) -> Gossip {
     let sender = News { card: card(node), heartbeat, keeps_for: Vec::new(), standing };
     let (others, accusations, wanted) = Default::default();
     Gossip {

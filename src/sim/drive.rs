@@ -5,7 +5,7 @@
 //! - [`heal`] periodically checks whether the cluster would recover if all faults ended; [`stuck`] explains why a
 //!   cluster does not recover.
 //! - [`service`] checks that a recovered cluster serves clients through every node, and [`cleanup`] that it frees the
-//!   space that it no longer needs.
+//!   space that it no longer needs. [`rest`] checks that its work ends and its warnings clear.
 //! - [`twin`] runs two worlds in lockstep to verify determinism; [`difference`] finds the first field in which they
 //!   differ.
 
@@ -17,6 +17,7 @@ pub mod heal;
 pub mod narrate;
 pub mod operator;
 pub mod pulse;
+pub mod rest;
 pub mod run;
 pub mod service;
 pub mod simulation;

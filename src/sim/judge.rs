@@ -17,12 +17,14 @@
 //!   The [`footprint`] shows whether the nodes need ever more space, and their [`spending`] what they send.
 //! - The judge counts the votes behind all [`decisions`], and checks that late [`forwards`] have no effect.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
+//! - The [`status`] that a settled node shows an operator must match the truth, and its [`activity`] must be routine.
 //! - The errors of the [`clocks`] determine how early or late a value may expire.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
 //!   scenario's expectations, and so does the [`cost`] of its layout changes. [`figures`] checks percentiles.
 
 pub mod abandoned;
+pub mod activity;
 pub mod adoptions;
 pub mod adversary;
 pub mod audit;
@@ -51,6 +53,7 @@ pub mod rehearsal;
 pub mod remains;
 pub mod spending;
 pub mod stable;
+pub mod status;
 pub mod steady;
 pub mod vote_ledger;
 

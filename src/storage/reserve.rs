@@ -7,7 +7,8 @@
 //! From then on, the engine tries to restore part of the reserve each time it rejects a write, and the node makes
 //! another attempt every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a
 //! restored reserve proves that space is available. (RocksDB issues 919, 8217, 9762 and 11643 report stores that
-//! remained blocked even after space had become available.)
+//! remained blocked even after space had become available.) After a failed attempt, the engine waits until the
+//! measured free space could hold the reserve.
 //!
 //! A compaction that needs more space than is available fails again each time the reserve is restored. The node
 //! therefore retries the compaction with exponential backoff ([`super::Engine::pause_jobs`]).
@@ -37,13 +38,15 @@ pub struct Reserve {
     target: u64,
     len: u64,
     state: State,
+    /// Whether the disk has free space, but too little for the reserve.
+    is_too_large: bool,
 }
 
 impl Reserve {
     /// Allocates `target` bytes unless they are already allocated. If the disk is full, returns a partially allocated
     /// reserve.
     pub fn open(target: u64, disk: &mut dyn Disk) -> Result<Reserve, DiskError> {
-        let mut reserve = Reserve { target, len: 0, state: State::Whole };
+        let mut reserve = Reserve { target, len: 0, state: State::Whole, is_too_large: false };
         match disk.len(FILE) {
             Ok(len) if len == target => {
                 reserve.len = len;
@@ -85,6 +88,11 @@ impl Reserve {
         self.state != State::Exhausted
     }
 
+    /// Records the free space on the disk. Zero is inconclusive, because a privileged process may use further blocks.
+    pub fn note_free(&mut self, free: Option<u64>) {
+        self.is_too_large = free.is_some_and(|free| (1..self.target).contains(&free));
+    }
+
     /// Handles a full disk by deleting the reserve. If the reserve has already been deleted, there is nothing left to
     /// free, so jobs that write files cannot start until the reserve is fully restored.
     pub fn ran_out(&mut self, disk: &mut dyn Disk) {
@@ -102,6 +110,10 @@ impl Reserve {
     pub fn restore(&mut self, disk: &mut dyn Disk) -> bool {
         if self.state == State::Whole {
             return true;
+        }
+        // Each futile attempt would take the last free space away from the other programs on this disk.
+        if self.state == State::Exhausted && self.is_empty() && self.is_too_large {
+            return false;
         }
         if self.len < self.target && self.lay_by(disk).is_err() {
             self.ran_out(disk);

@@ -265,3 +265,20 @@ fn an_overgrown_level_0_is_compacted_although_the_disk_cannot_hold_a_second_copy
     }
     assert!(store.engine.statistics().levels[0].tables < 2);
 }
+
+#[test]
+fn a_reserve_that_cannot_fit_leaves_the_free_space_alone() {
+    let mut disk = SimDisk::new();
+    disk.set_capacity(Some(500_000));
+    let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
+    let attempts = |store: &mut Store<SimDisk>| {
+        let has_grown = |_: &u32| {
+            store.engine.note_free(store.disk.free());
+            store.engine.restore_reserve(&mut store.disk)
+        };
+        (0..100).filter(has_grown).count()
+    };
+    assert!(attempts(&mut store) < 10 && attempts(&mut store) == 0 && store.engine.is_full());
+    store.disk.set_capacity(Some(store.disk.used() + (1 << 20)));
+    assert!(attempts(&mut store) > 0 && !store.engine.is_full());
+}

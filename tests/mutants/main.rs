@@ -18,6 +18,7 @@ fn patches() -> Vec<(PathBuf, String)> {
         "tests/mutants/exam",
         "tests/mutants/second-exam",
         "tests/mutants/third-exam",
+        "tests/mutants/fourth-exam",
     ]
     .into_iter()
     .flat_map(entries)

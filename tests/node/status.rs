@@ -463,7 +463,7 @@ fn a_node_whose_rebuild_keeps_failing_is_not_counted_as_a_copy() {
     let config = table.crash(2);
     table.disks.insert(2, copy);
     table.boot(config).expect("it starts");
-    table.advance(A_WHILE);
+    table.advance(A_WHILE.saturating_mul(4));
     assert!(table.count(Fact::RebuildRestarted) > 1);
     let (reply, text) = status(&table);
     assert!(reply["slots_short"] == SLOTS && text.contains("missing or damaged on n2"), "{text}");
@@ -640,4 +640,38 @@ fn a_wiped_node_does_not_turn_clients_away_if_no_other_member_can_take_them() {
     table.advance(A_WHILE);
     let look = table.nodes[&3].look();
     assert!(look.status().rebuilding && !is_refilling(look, &look.status()));
+}
+
+#[test]
+fn a_member_without_space_leaves_its_slots_short_of_copies() {
+    let mut table = Table::new(4);
+    let disk = table.disks.get_mut(&4).expect("a disk");
+    disk.set_capacity(Some(disk.used() + 100));
+    table.fill(20, &noise(5_000, 1));
+    table.advance(A_WHILE);
+    let (reply, text) = status(&table);
+    assert_eq!(reply["slots_short"], reply["members"][3]["slots"]);
+    assert!(text.contains("delete keys, free up space"), "{text}");
+    table.disks.get_mut(&4).expect("a disk").set_capacity(None);
+    table.advance(A_WHILE);
+    assert_eq!(status(&table).0["slots_short"], 0);
+}
+
+#[test]
+fn a_wiped_member_that_has_no_layout_does_not_count_as_a_copy() {
+    let mut table = Table::new(3);
+    let config = table.crash(3);
+    table.disks.insert(3, SimDisk::new());
+    // Node 3 needs one exchange of gossip to learn its generation, and another to announce it.
+    table.boot(config).expect("the node starts");
+    for _ in 0..5 {
+        table.now += Duration::from_secs(1);
+        (1..=3).for_each(|node| table.step(node, Input::Wake));
+        table.deliver_except(|message| matches!(message, Message::Layouts(_)));
+    }
+    let reply = status(&table).0;
+    assert!(table.nodes[&3].look().placement().is_none() && reply["members"][2]["state"] == "up", "{reply}");
+    assert_eq!(reply["slots_short"], SLOTS);
+    table.advance(A_WHILE);
+    assert_eq!(status(&table).0["slots_short"], 0);
 }

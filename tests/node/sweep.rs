@@ -563,3 +563,21 @@ fn a_tombstone_beyond_all_floors_does_not_keep_the_sweeps_running() {
     table.advance(Duration::from_secs(60));
     assert_eq!((storing(&mut table, "key"), table.count(Fact::SweepEnded)), (vec![1, 2, 3], sweeps));
 }
+
+#[test]
+fn a_restart_withdraws_the_floor_from_the_slots_that_have_moved_away() {
+    let mut table = Table::with(4, |config| config.sweep_every = EVERY);
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    table.advance(Duration::from_secs(30));
+    let has_floor = |table: &Table| (0..20).any(|key| table.nodes[&4].look().floor_of(&[key]) > 0);
+    assert!(has_floor(&table));
+    // The layout has a file of its own, so the crash loses only the record of the smaller floor.
+    table.slow_disks.insert(4);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(Duration::from_secs(10));
+    assert!(!has_floor(&table));
+    let config = table.crash(4);
+    table.boot(config).expect("the node starts");
+    assert!(!has_floor(&table));
+}

@@ -1,9 +1,14 @@
-//! Tests for the check that a recovered cluster serves clients again.
+//! Tests for the checks that a recovered cluster serves clients again and comes to rest.
 
 use kvsim::base::time::{Duration, Instant};
+use kvsim::node::message::Message;
+use kvsim::sim::drive::rest;
 use kvsim::sim::drive::service::check;
 use kvsim::sim::drive::simulation::Simulation;
+use kvsim::sim::judge::activity::Activity;
+use kvsim::sim::judge::status;
 use kvsim::sim::scenario::Scenario;
+use kvsim::sim::world::event::Event;
 use std::sync::Arc;
 
 fn recovered(clients: &str) -> Simulation {
@@ -40,4 +45,38 @@ fn a_node_that_rejects_every_request_is_detected() {
     simulation.world.host_mut(1).stop();
     let check = check(&mut simulation);
     assert!(!check.ok && check.detail.contains("no read through n2") && check.count == 2, "{check:?}");
+}
+
+#[test]
+fn work_that_never_ends_is_detected() {
+    let mut simulation = recovered("think = { min = '1s', max = '2s' }");
+    assert!(rest::check(&mut simulation).is_some_and(|check| check.ok));
+    let mut endless = simulation.world.scenario().clients[0].clone();
+    endless.stop += Duration::from_secs(3600);
+    simulation.world.employ(endless);
+    let check = rest::check(&mut simulation).expect("the cluster is small");
+    assert!(check.findings.iter().any(|finding| finding.kind == "endless-work"), "{check:?}");
+}
+
+#[test]
+fn a_busy_loop_and_a_storm_are_detected() {
+    let Simulation { world, judge } = recovered("think = { min = '1s', max = '2s' }");
+    for event in [Event::Wake { node: 1, boot: 1 }, Event::Synced { node: 1, boot: 1, sync: 0 }] {
+        let mut activity = Activity::new(&world, world.now() + Duration::from_secs(1));
+        (0..100).for_each(|_| activity.count(&event));
+        assert_eq!(activity.excess().map(|finding| finding.kind), Some("busy-loop"));
+    }
+    let mut spending = judge.spending().clone();
+    assert!(spending.check(&world).ok);
+    (0..5_000).for_each(|_| spending.note(&Message::LayoutWanted, 1));
+    assert!(!spending.check(&world).ok);
+}
+
+#[test]
+fn a_status_that_shows_a_dead_node_as_up_is_detected() {
+    let mut simulation = recovered("");
+    assert!(status::first_error(&simulation.world).is_none());
+    simulation.world.host_mut(1).stop();
+    let error = status::first_error(&simulation.world).expect("no node has noticed yet");
+    assert_eq!(error.text, "the status of n1 wrongly says that n2 is up");
 }

@@ -231,7 +231,7 @@ pub fn next(
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
 pub fn pinned(next: Layout, me: NodeId, placement: &Placement, view: &ClusterView) -> Layout {
     trades::pinned(next, placement, |node| {
-        (node == me || view.usable(node)) && view.standing(node).load.fill < 100
+        (node == me || view.usable(node)) && view.standing(node).load.has_space()
     })
 }
 
@@ -499,7 +499,7 @@ mod tests {
     use super::*;
     use crate::base::id::Zone;
     use crate::member::gossip::Standing;
-    use crate::node::testing::{Bench, card};
+    use crate::node::testing::{Bench, card, gossip};
 
     #[test]
     fn new_members_inherit_the_seats_of_the_most_similar_departing_members() {
@@ -572,5 +572,16 @@ mod tests {
             next(NodeId(1), &placement, &join, Role::Manual, &bench.view, &|_, _| false).is_some()
         });
         assert_eq!(is_proposed, [true, false]);
+    }
+
+    #[test]
+    fn any_change_records_the_hosts_of_the_existing_members() {
+        let (mut bench, mut news) = (Bench::new(4), gossip(2, 1, Standing::default()));
+        news.sender.card.generation.count += 1;
+        news.sender.card.site.host = Some("machine".into());
+        bench.view.merge(NodeId(2), &news, bench.now.mono);
+        let change = (2, bench.placement.layout().members().to_vec(), Vec::new());
+        let next = successor(&bench.placement, change, true, &bench.view).and_then(Result::ok);
+        assert_eq!(next.expect("a layout").members()[1].site, news.sender.card.site);
     }
 }

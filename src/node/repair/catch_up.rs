@@ -141,9 +141,10 @@ pub fn invite(
 }
 
 /// Returns whether this node would benefit from an expedited repair. It would not if its disk is full, because the same
-/// values would be rejected repeatedly, or if a transfer in progress will deliver the missing values anyway.
+/// values would be rejected repeatedly, or if a transfer in progress will deliver the missing values anyway. Trees that
+/// omit unreadable keys would make the peer scan the same slots over and over.
 fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
-    !replica.store.engine.is_full() && !replica.store.engine.is_short_of_space() && replica.is_whole(ctx)
+    !replica.is_out_of_space() && replica.is_whole(ctx) && replica.store.exact_forest().is_some()
 }
 
 /// Returns whether flushes or compactions are falling behind.

@@ -96,13 +96,18 @@ fn deliver(to: NodeId, key: Bytes, replica: &mut Replica, ctx: &mut Context) -> 
         return None;
     }
     let bytes = key.len() + siblings.value_bytes();
-    ctx.send(to, Message::Store { op: NO_REPLY, key, siblings: Arc::new(siblings), early: false });
+    // A peer without space accepts only deletes. A skipped value still counts, because it has cost a read.
+    if siblings.is_deleted() || ctx.view.standing(to).load.has_space() {
+        ctx.send(to, Message::Store { op: NO_REPLY, key, siblings: Arc::new(siblings), early: false });
+    }
     Some(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::gossip::Standing;
+    use crate::member::load::Load;
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
 
@@ -146,5 +151,22 @@ mod tests {
     fn a_peer_of_unknown_version_gets_one_batch_at_a_time_and_no_pings() {
         let (mut bench, _) = begun(BATCH_BYTES / 5 + 1, None);
         assert_eq!(bench.sent().len(), 5);
+    }
+
+    #[test]
+    fn a_peer_without_space_gets_only_deletes() {
+        let (mut bench, mut deliveries) = begun(1, Some(VERSION));
+        bench.sent();
+        bench.hear(PEER, Standing { load: Load { busy: 0, fill: 100 }, ..Standing::default() });
+        let mut deleted = written("v");
+        let seen = deleted.clock().clone();
+        deleted.write(seen.entries()[0].actor, &seen, bench.now.wall, None);
+        bench.act(|replica, ctx| {
+            assert!(replica.merge(&"b".into(), &deleted, ctx).is_ok());
+            deliveries.add(PEER, ["a", "b"].map(Bytes::from).into(), replica, ctx);
+        });
+        assert!(
+            matches!(&bench.sent()[..], [(PEER, Message::Store { siblings, .. })] if siblings.is_deleted())
+        );
     }
 }

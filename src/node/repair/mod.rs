@@ -542,4 +542,18 @@ mod tests {
         bench.act(|replica, ctx| repair.round(replica, ctx));
         assert!(bench.sent().iter().any(|sent| matches!(sent, (NodeId(2), Message::Ping(_)))));
     }
+
+    #[test]
+    fn no_comparison_starts_while_a_sync_has_been_pending_for_a_whole_round() {
+        let mut bench = Bench::new(3);
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        let mut compares = |bench: &mut Bench| {
+            bench.act(|replica, ctx| repair.round(replica, ctx));
+            !bench.sent().is_empty()
+        };
+        bench.act(|replica, ctx| assert!(replica.merge(&"key".into(), &written("value"), ctx).is_ok()));
+        assert!(compares(&mut bench) && !compares(&mut bench));
+        bench.sync();
+        assert!(compares(&mut bench));
+    }
 }

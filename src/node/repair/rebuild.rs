@@ -63,6 +63,9 @@ use crate::storage::{Position, WriteError};
 /// The amount of other data that ingesting a batch may rewrite, as a multiple of a full batch. If new keys lie more
 /// closely among the node's other keys, ordinary writes are cheaper.
 const REWRITTEN_MAX: u64 = 2;
+/// The number of gossip rounds between attempts while the disk lacks space. An attempt can still succeed, because
+/// clients may have deleted the missing keys.
+const SPACE_ROUNDS: u64 = 30;
 
 /// The transfer of missing data to this node.
 #[derive(Clone, Debug, Default, Hash)]
@@ -79,7 +82,7 @@ pub struct Rebuild {
     errors_age: Duration,
     /// The earliest time at which this node requests the postponed slots again.
     retry_at: Instant,
-    /// The earliest time for a new transfer while this node has read errors of its own.
+    /// The earliest time for a new transfer while this node has read errors of its own or lacks space.
     paused_until: Instant,
 }
 
@@ -129,7 +132,8 @@ impl Rebuild {
         };
         let (me, layouts) = (ctx.me(), (placement.id(), placement.history().versions().1));
         self.task.take_if(|task| (task.layouts, task.why) != (layouts, why));
-        if ctx.now.mono < self.paused_until && self.task.is_none() && replica.store.engine.is_damaged() {
+        let would_fail = replica.store.engine.is_damaged() || replica.is_out_of_space();
+        if ctx.now.mono < self.paused_until && self.task.is_none() && would_fail {
             return;
         }
         let is_due = why == Why::SlotsGained || self.retry_at <= ctx.now.mono;
@@ -249,12 +253,14 @@ impl Rebuild {
                 store(key, screened.as_ref().unwrap_or(siblings), ingests, replica, ctx)
             });
         if !is_stored {
-            // The disk is full or damaged, or a key has too many siblings. The next round restarts the rebuild.
+            // The disk is full or damaged, or a key has too many siblings. A later round restarts the rebuild.
             self.task = None;
             if replica.store.engine.may_pass(ctx.disk) {
                 // The table repair is outwaiting the errors, and until it ends, each attempt fails in the same place.
                 self.paused_until =
                     ctx.now.mono + Duration::from_millis(ctx.config.limits.read_errors_millis / 4);
+            } else if replica.is_out_of_space() {
+                self.paused_until = ctx.now.mono + ctx.config.gossip_every.saturating_mul(SPACE_ROUNDS);
             }
             return ctx.fact(Fact::RebuildRestarted);
         }
@@ -279,9 +285,10 @@ impl Rebuild {
         }
     }
 
-    /// Returns the transfer's progress, or `None` if no data is missing.
+    /// Returns the transfer's progress, or `None` if no transfer is running or paused.
     pub fn progress(&self, now: Instant) -> Option<TransferProgress> {
-        self.task.as_ref().map(|job| job.transfer.progress(now))
+        let paused = (now < self.paused_until).then(TransferProgress::default);
+        self.task.as_ref().map(|job| job.transfer.progress(now)).or(paused)
     }
 
     /// Restarts the rebuild when the node begins a new life, because its disk may be missing acknowledged writes.

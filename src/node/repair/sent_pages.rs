@@ -86,3 +86,23 @@ impl PageRecipient {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::repair::transfer::everything;
+    use crate::node::testing::Bench;
+    use crate::node::wire::VERSION;
+
+    #[test]
+    fn a_promptly_confirmed_page_makes_room_for_a_larger_one() {
+        let (mut bench, mut pages, peer) = (Bench::new(3), SentPages::default(), NodeId(2));
+        bench.view.note_version(peer, Some(VERSION));
+        bench.act(|_, ctx| {
+            let first = pages.room(peer, &everything(), ctx).expect("no page is on its way");
+            pages.0.entry(peer).or_default().ping = Some((OpId(1), ctx.now.mono, first));
+            pages.on_pong(peer, OpId(1), ctx);
+            assert!(pages.room(peer, &everything(), ctx) > Some(first));
+        });
+    }
+}

@@ -159,19 +159,19 @@ impl Sweep {
         if ctx.config.sweep_every == Duration::ZERO {
             return None;
         }
-        if ctx.now.mono.since(self.began) < ctx.config.sweep_every || ctx.placement.is_none() {
-            return None;
-        }
+        let placement = ctx.placement.filter(|_| ctx.now.mono.since(self.began) >= ctx.config.sweep_every)?;
         if newest > series {
             return Some(newest);
         }
-        let has_ended = self.removes >= series && self.next.is_none();
+        // A former member never removes its tombstones, so they would keep the cluster sweeping for ever.
+        let is_member = placement.member(ctx.me()).is_some();
+        let may_start = is_member && self.removes >= series && self.next.is_none();
         let is_in_doubt = self.progress.compared >= series && replica.completeness.is_in_doubt(series);
-        if is_in_doubt || has_ended && is_repair_stalled {
+        if is_in_doubt || may_start && is_repair_stalled {
             // Only a sweep compares the busiest slots, and only a sweep extends the floor to the slots in doubt.
             return Some(series + 1);
         }
-        if !has_ended || replica.store.is_all_swept {
+        if !may_start || replica.store.is_all_swept {
             return None;
         }
         let (keys, rest) = deleted(replica.store.unswept_from.clone(), 1, replica, ctx);

@@ -67,6 +67,12 @@ mod tests {
             store.fence = Default::default();
             let fenced = Promise { least: ballot, copied: held.ballot().expect("the state has a ballot") };
             assert_eq!(promises::load(&other, &held, store, ctx.disk), Ok(fenced));
+            held.accept(Accepted::new(ballot, None));
+            assert_eq!(
+                promises::load(&other, &held, store, ctx.disk),
+                Ok(promise),
+                "a vote at the fence counts"
+            );
         });
     }
 

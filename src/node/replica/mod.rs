@@ -392,6 +392,11 @@ impl Replica {
         assert!(engine.appended() >= engine.durable(), "only appended data should be durable");
     }
 
+    /// Returns whether this replica refuses new values for lack of space.
+    pub fn is_out_of_space(&self) -> bool {
+        self.store.engine.is_full() || self.store.engine.is_short_of_space()
+    }
+
     /// Checks whether a full disk has space again. Without this check, the disk would be treated as full until the node
     /// had rejected one write for each chunk of the reserved space.
     pub fn restore_reserve(&mut self, ctx: &mut Context) {

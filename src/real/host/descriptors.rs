@@ -67,10 +67,15 @@ pub fn reserve(clients: usize, members: u16) -> Allowed {
 fn share(limit: u64, clients: usize, members: u16) -> Allowed {
     let rest = limit.saturating_sub(PER_MEMBER * u64::from(members));
     let spare = rest.saturating_sub(clients as u64) / u64::from(members.max(1));
+    let granted = PER_MEMBER.min(limit / u64::from(members.max(1)));
+    let [peers, files] =
+        [PEERS_MIN, FILES_MIN].map(|least| (least as u64 * granted).div_ceil(PER_MEMBER) as usize);
+    // The members of this process and of a few similar ones must still be able to connect.
+    let peers = peers.max(PEERS_MIN.min(8 * usize::from(members)));
     Allowed {
         clients: clients.min(rest.max(limit / 4) as usize),
-        peers: MEMBERS_MAX.min(PEERS_MIN.saturating_add(spare as usize)),
-        files: FILES_MAX.min(FILES_MIN + (spare as usize).saturating_sub(MEMBERS_MAX)),
+        peers: MEMBERS_MAX.min(peers.saturating_add(spare as usize)),
+        files: FILES_MAX.min(files + (spare as usize).saturating_sub(MEMBERS_MAX)),
     }
 }
 
@@ -155,6 +160,9 @@ mod tests {
         );
         assert_eq!(share(4_096, 1_024, 1), Allowed { clients: 1_024, peers: 2_304, files: 512 });
         assert_eq!(share(1_024, 1_024, 1), Allowed { clients: 256, peers: 256, files: 512 });
+        assert_eq!(share(4_096, 1_024, 36).peers, 256);
+        assert_eq!(share(256, 1_024, 1), Allowed { clients: 64, peers: 64, files: 128 });
+        assert_eq!(share(1_024, 1_024, 4), Allowed { clients: 256, peers: 64, files: 128 });
     }
 
     #[test]

@@ -85,7 +85,8 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
 fn log_disk(fact: Fact, look: Look) {
     match fact {
         Fact::ReserveReleased => warn!(
-            "the disk is full, so this node cannot store writes: free up space or expand the file system"
+            "the disk is full, so this node cannot store writes: free up more space than its `reserve` file needs \
+             (at most 320 MiB by default), or expand the file system"
         ),
         Fact::ReserveRestored if look.is_short_of_space() => warn!(
             "the disk has space for deletes again, but not for other writes: delete keys, free up space or add nodes"

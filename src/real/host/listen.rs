@@ -60,6 +60,10 @@ pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Re
                         () = leaving => {}
                     }
                 });
+                if connections.len() > server.max() {
+                    // Let the displaced connection close first, or a burst could use up the descriptors.
+                    let _in_time = tokio::time::timeout(PAUSE, connections.join_next()).await;
+                }
             }
             Err(error) => {
                 warn!("cannot accept a connection: {error}; check the open-file limit (`ulimit -n`)");

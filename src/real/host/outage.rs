@@ -32,7 +32,7 @@ impl Outage {
         let answering: BTreeSet<NodeId> = nodes.filter(|&node| look.answers_reads(node)).collect();
         let abstaining = look.without_strong_vote();
         let is_intact = |node| look.view().standing(node).transfer != Some(TransferProgress::DAMAGED);
-        let has_space = |node| look.view().standing(node).load.fill < 100;
+        let has_space = |node| look.view().standing(node).load.has_space();
         for run in placement.runs() {
             let slot = Slot(run.start);
             let replicas = Route { placement, slot, zone: &look.config().site.zone }.replicas();

@@ -47,6 +47,9 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The number of consecutive connection failures after which a warning is logged.
 const FAILURES: usize = 4;
+/// A peer that ends this many connections in a row, each within [`BRIEF`], is rejecting this node's frames.
+const BRIEF_MAX: u64 = 3;
+const BRIEF: Duration = Duration::from_millis(500);
 
 /// The links to all peers.
 #[derive(Debug)]
@@ -233,7 +236,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     // The start of the previous attempt, if frames were queued during that attempt.
     let mut queued_since = None;
-    let (mut check, mut last) = (names::CHECKS.0, None);
+    let (mut check, mut last, mut brief) = (names::CHECKS.0, None, 0);
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
@@ -251,9 +254,11 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                     false => debug!("connected to {address}"),
                 }
                 (pause, in_a_row, failures, last) = (BACKOFF.0, 0, 0, Some(connected));
+                let opened = Instant::now();
                 tokio::select! {
                     Err(error) = carry(stream, keys, frames, &queue) => {
-                        info!("lost the connection to {address}: {error}; check the network and that node's log");
+                        brief = if opened.elapsed() < BRIEF { brief + 1 } else { 0 };
+                        report_loss(&address, &error, brief, &results);
                         check = names::CHECKS.0;
                     }
                     () = name.leaves(connected, &mut check, is_seed) => {
@@ -268,7 +273,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                 let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
                 refusals += usize::from(is_refusal);
                 in_a_row += usize::from(is_refusal);
-                failures = if is_refusal { 0 } else { failures + 1 };
+                (failures, brief) = (if is_refusal { 0 } else { failures + 1 }, 0);
                 if is_refusal && in_a_row >= trust.proofs() {
                     results.note_refused(&address, error.to_string());
                 } else if failures >= FAILURES {
@@ -288,6 +293,19 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
             }
         }
     }
+}
+
+/// Reports the end of a connection. `brief` is the number of connections in a row that have ended at once.
+fn report_loss(address: &str, error: &io::Error, brief: u64, results: &Refusals) {
+    if brief < BRIEF_MAX {
+        return info!("lost the connection to {address}: {error}; check the network and that node's log");
+    }
+    let reason =
+        "that node closes every connection: check its log, and that both nodes have the same `cluster`";
+    if brief == BRIEF_MAX {
+        warn!("cannot connect to {address}: {reason}; will keep retrying");
+    }
+    results.note_refused(address, reason.into());
 }
 
 /// Returns the IP address that `name` led to and the greeted connection.
@@ -489,5 +507,21 @@ mod tests {
         }
         links.forget(NodeId(3));
         assert!(links.nodes.is_empty() && links.links.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_closes_every_connection_is_reported() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let address = listener.local_addr().expect("the listener has an address").to_string();
+        let to = Target::Address(Address(address.as_str().into()));
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        for closed in 0..20 {
+            let mut stream = accepted(&listener, &mut links, &to).await;
+            if let Some(reason) = links.refusals.reasons().get(&address) {
+                return assert!(closed >= BRIEF_MAX && reason.contains("`cluster`"), "{closed}: {reason}");
+            }
+            answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
+        }
+        panic!("the link reported nothing");
     }
 }

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
-use std::string::ToString;
+use std::string::{String, ToString};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::vec::Vec;
@@ -54,16 +54,17 @@ pub struct Peers {
 struct Connections {
     open: BTreeSet<(NodeId, u64)>,
     count: u64,
-    /// When a failed connection was last logged.
-    logged: Option<Instant>,
+    /// When a failed connection was last logged, and its error.
+    logged: Option<(Instant, String)>,
 }
 
 impl Connections {
     /// Returns whether to log a failed connection. Anyone can cause one, and must not be able to flood the log.
-    fn may_log(&mut self, now: Instant) -> bool {
-        let is_due = self.logged.is_none_or(|at| now >= at + Duration::from_secs(1));
+    fn may_log(&mut self, error: String, now: Instant) -> bool {
+        let pause = |last: &String| Duration::from_secs(if *last == error { 60 } else { 1 });
+        let is_due = self.logged.as_ref().is_none_or(|(at, last)| now >= *at + pause(last));
         if is_due {
-            self.logged = Some(now);
+            self.logged = Some((now, error));
         }
         is_due
     }
@@ -100,7 +101,7 @@ impl Serve for Peers {
                     Ok(()) => {}
                     // A peer gives no notice when it stops, so TLS reports an unexpected EOF.
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-                    Err(_) if !self.connections().may_log(Instant::now()) => {}
+                    Err(error) if !self.connections().may_log(error.to_string(), Instant::now()) => {}
                     Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                         warn!(?from, "closed a peer connection: {error}");
                     }
@@ -437,5 +438,14 @@ mod tests {
         let (_silent, stream) = connection();
         let ended = peers.receive(stream, Duration::from_millis(20), &mut None).await;
         assert_eq!(ended.expect_err("nothing arrived").kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[test]
+    fn a_repeated_error_is_logged_once_a_minute() {
+        let (mut connections, start) = (Connections::default(), Instant::now());
+        let errors = [("a", 0), ("b", 0), ("a", 59), ("a", 60), ("b", 61)];
+        let logged =
+            errors.map(|(error, at)| connections.may_log(error.into(), start + Duration::from_secs(at)));
+        assert_eq!(logged, [true, false, false, true, true]);
     }
 }

@@ -336,11 +336,15 @@ fn scaling(reply: &Value) -> String {
 /// Describes the nodes that reject writes for lack of space.
 fn full_disks(members: &[Value]) -> String {
     let full = members.iter().filter(|member| member["state"] == "up" && member["disk_percent"] == 100);
-    let nodes = spaced(&full.map(|member| member["node"].clone()).collect());
-    let advice = "delete keys, free up space or add nodes";
-    nodes
-        .map(|nodes| format!("WARNING: no disk space for new writes on {nodes}: {advice}\n"))
-        .unwrap_or_default()
+    let warning = |(is_member, advice)| {
+        let nodes = full.clone().filter(|it| it["slots"].is_null() != is_member).map(|it| it["node"].clone());
+        Some(format!("WARNING: no disk space for new writes on {}: {advice}\n", spaced(&nodes.collect())?))
+    };
+    let advice = [
+        (true, "delete keys, free up space or add nodes"),
+        (false, "free up space, or stop any node that has finished leaving"),
+    ];
+    advice.into_iter().filter_map(warning).collect()
 }
 
 /// Describes this node's damaged tables. Gossip shows another node's damage only as a transfer that does not advance.

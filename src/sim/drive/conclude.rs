@@ -64,6 +64,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(scenario.expect.clock_entries.map(|most| footprint::clocks(most, &probe)));
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);
+    recovery.push(judge.spending().check(world));
     // Damage caused by a fault must be repaired in time. If no fault caused damage, the disks must be intact.
     let storage = check::storage::check(world.hosts().iter().map(|host| &host.disk));
     if judge.ghost().is_quiet() { &mut checks } else { &mut recovery }.push(storage);
@@ -127,7 +128,7 @@ fn after_casualty(
         Stop::Budget => Verdict::Budget,
         _ => Verdict::Liveness,
     };
-    let mut checks = std::vec![nodes, casualty::check(world)];
+    let mut checks = std::vec![nodes, casualty::check(world), judge.spending().check(world)];
     match stop {
         Stop::Recovered(of_copies) => checks.extend(of_copies.iter().cloned()),
         _ => {

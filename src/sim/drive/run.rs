@@ -17,7 +17,7 @@ use crate::sim::drive::conclude::{Conclusion, Stop, conclude, cut_short, is_unda
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
-use crate::sim::drive::{casualty, cleanup, service};
+use crate::sim::drive::{casualty, cleanup, rest, service};
 use crate::sim::judge::Judge;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::scenario::Scenario;
@@ -214,6 +214,7 @@ impl<'a> Driver<'a> {
         checks.extend(
             simulation.world.scenario().expect.cleanup.map(|within| cleanup::check(simulation, within)),
         );
+        checks.extend(rest::check(simulation));
         checks
     }
 

@@ -11,6 +11,7 @@ const ONE_IN: u64 = 8;
 impl Engine {
     /// Records the free space on the disk, in bytes, or `None` if the driver cannot measure it.
     pub fn note_free(&mut self, free: Option<u64>) {
+        self.reserve.note_free(free);
         if self.is_full() {
             self.headroom.may_include_reserve = true;
             return;

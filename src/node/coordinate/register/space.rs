@@ -14,7 +14,7 @@ pub fn is_lacking(request: &Request, poll: &Poll, store: &mut Store, ctx: &mut C
         return false;
     }
     let (with_space, needed) =
-        poll.usable(|node| node != ctx.me() && ctx.usable(node) && ctx.view.standing(node).load.fill < 100);
+        poll.usable(|node| node != ctx.me() && ctx.usable(node) && ctx.view.standing(node).load.has_space());
     if with_space >= needed {
         return false;
     }

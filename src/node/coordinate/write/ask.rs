@@ -88,14 +88,6 @@ pub enum Learned {
     TooLittle(Rejection),
 }
 
-/// Returns whether another node may keep hints for this one. A former member that is down never reports that its hints
-/// are gone.
-fn awaits_hints(route: &Route, ctx: &Context) -> bool {
-    let keepers = ctx.view.keepers();
-    let may_deliver = |node| !ctx.view.is_down(node) || route.placement.member(node).is_some();
-    keepers.has_any_for(ctx.me()) && keepers.of([ctx.me()]).into_iter().any(may_deliver)
-}
-
 /// Returns the quorum whose copies this node must merge before it coordinates a client's write, if there is one.
 ///
 /// With a strict quorum, every edit and every plain delete catches up, so its effect and its reply are the same as on a
@@ -107,7 +99,7 @@ pub fn must_catch_up(
     consistency: &Consistency,
     ctx: &Context,
 ) -> Option<Quorum> {
-    let is_behind = || awaits_hints(route, ctx) && certainty(route, ctx) != Certainty::Alone;
+    let is_behind = || ctx.awaits_hints(ctx.me()) && certainty(route, ctx) != Certainty::Alone;
     let must = match command {
         Command::Edit { edits } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.

@@ -51,7 +51,7 @@ impl HintBudget {
 
     /// Restores the budget once the hints have been delivered.
     pub fn refill(&mut self, ctx: &Context) {
-        let has_hints = |&target: &NodeId| ctx.view.keepers().has_any_for(target);
+        let has_hints = |&target: &NodeId| ctx.awaits_hints(target);
         if !self.targets.is_empty() && !self.targets.iter().any(has_hints) {
             *self = HintBudget::default();
         }
@@ -68,7 +68,8 @@ fn cost(key: &[u8], value_bytes: usize, limits: &Limits) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::Bench;
+    use crate::member::gossip::Accusation;
+    use crate::node::testing::{Bench, gossip};
 
     #[test]
     fn a_hint_costs_its_share_of_the_tighter_limit() {
@@ -87,5 +88,28 @@ mod tests {
         budget.targets.insert(NodeId(2));
         Bench::new(3).act(|_, ctx| budget.refill(ctx));
         assert!(budget.charge(3, 100, 100));
+    }
+
+    #[test]
+    fn the_hints_of_a_dead_former_member_do_not_tie_up_the_budget() {
+        let (mut bench, mut budget, former) = (Bench::new(3), HintBudget::default(), NodeId(4));
+        (budget.spent, budget.targets) = (100, [NodeId(2)].into_iter().collect());
+        let mut news = gossip(4, 1, Default::default());
+        news.sender.keeps_for = [NodeId(2)].into();
+        bench.view.merge(former, &news, bench.now.mono);
+        bench.act(|_, ctx| budget.refill(ctx));
+        assert_eq!(budget.spent, 100);
+        for observer in [2, 3] {
+            let mut report = gossip(observer, 2, Default::default());
+            report.accusations.push(Accusation {
+                accused: former,
+                generation: news.sender.card.generation,
+                heartbeat: 1,
+            });
+            bench.view.merge(NodeId(observer), &report, bench.now.mono);
+        }
+        assert!(bench.view.is_down(former));
+        bench.act(|_, ctx| budget.refill(ctx));
+        assert_eq!(budget.spent, 0);
     }
 }

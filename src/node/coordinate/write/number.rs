@@ -87,7 +87,7 @@ pub fn number_and_store(
     let followers = (followers, Basis::Data(unasked, placement.replicas(slot)));
     let kept = store(&stored, request, followers, basis, swept, replica, ctx);
     replica.store.put_back(stored);
-    let is_frozen = replica.store.engine.is_full() || replica.store.engine.is_short_of_space();
+    let is_frozen = replica.is_out_of_space();
     match kept {
         // These rejections are final, but rest on a copy that no repair can update. Another replica has to decide.
         Err(
