@@ -135,6 +135,9 @@ mod tests {
     use crate::base::id::{Generation, Zone};
     use crate::base::time::Duration;
     use crate::node::testing::Bench;
+    use crate::ring::history::History;
+    use crate::ring::layout::Layout;
+    use crate::ring::placement::Placement;
     use crate::ring::token::slot_of;
 
     fn recipient(bench: &mut Bench, key: &Bytes) -> NodeId {
@@ -177,6 +180,22 @@ mod tests {
         bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
         assert!(bench.shared.responses.end_probe(node, op, bench.now.mono));
         assert_eq!(choose(&mut bench), nearest);
+    }
+
+    #[test]
+    fn a_silent_replica_is_preferred_to_a_new_one_that_has_just_refused() {
+        let (mut bench, key) = (Bench::new(3), Bytes::from("key"));
+        let members = &bench.placement.layout().members()[1..];
+        let first = Layout::new(1, 3, members[..1].into()).expect("a valid layout");
+        let second = first.next(3, members.into(), [].into()).expect("a valid layout");
+        let history = History::from(first).followed_by(second).expect("there is room");
+        let placement = &Placement::during(&history, None).expect("a placement");
+        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+        bench.act(|_, ctx| {
+            ctx.note_closed(NodeId(2));
+            assert_eq!(nearest(&route, &key, &[], ctx), Some(NodeId(3)));
+            assert_eq!(nearest(&route, &key, &[NodeId(3)], ctx), Some(NodeId(2)));
+        });
     }
 
     fn hands_back(bench: &mut Bench, key: &Bytes) -> bool {
