@@ -64,7 +64,7 @@ fn kill(simulation: &mut Simulation) -> Option<Finding> {
     let (chosen, survives) = (chance / 2 % hosts, chance.is_multiple_of(2));
     let victims: Vec<usize> = (0..hosts).filter(|&host| (host == chosen) != survives).collect();
     victims.iter().for_each(|&host| world.host_mut(host).stop());
-    // A node that hears nobody doubts its own health, and waits longer.
+    // The failure detector extends its timeout on a node that receives no gossip.
     let (step, within) = (world.scenario().nodes[0].suspect_after, world.scenario().news_within());
     let finding =
         wait(simulation, step, within.max(step).saturating_mul(4), |world, _| status::first_error(world))?;
