@@ -301,9 +301,6 @@ impl Mechanisms {
     pub fn relocate(&mut self, before: &Placement, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
-        let slots = replica.completeness.slots_under(&replica.store.floor, ctx);
-        replica.store.floor.place(slots.into_iter());
-        replica.store.record_floor(ctx.disk);
         repair.sweep.compare_again();
         repair.agreement.relocate();
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {

@@ -255,6 +255,7 @@ impl Responses {
             *silence = new;
         }
         silence.retry = retry;
+        silence.reached.take_if(|reached| Some(*reached) == life);
         silence.since
     }
 
@@ -282,6 +283,11 @@ impl Responses {
     /// bypass it.
     pub fn is_in_doubt(&self, node: NodeId, life: Option<Generation>) -> bool {
         self.silence(node, life).is_some()
+    }
+
+    /// Returns whether generation `life` of `node` has not even answered gossip since it last missed a request.
+    pub fn is_cut_off(&self, node: NodeId, life: Option<Generation>) -> bool {
+        self.silence(node, life).is_some_and(|silence| silence.reached != life)
     }
 
     /// Records that generation `life` of `node` has answered a request, a ping or gossip.

@@ -293,6 +293,7 @@ impl Look<'_> {
         let standing = self.cluster.view().standing(node);
         let is_behind = |placement: &Placement| {
             placement.history().is_changing()
+                && node != self.shared.identity.node
                 && placement.member(node).is_some()
                 && placement.id().is_newer_than(standing.whole)
         };

@@ -78,6 +78,7 @@ n=3 r=2 | seat x b=, fail b=wait, answer x=wait, answer a=wait, answer c=met | c
 n=3 r=2 | seat x b=, fail b=wait, fail c=wait, answer x=wait, answer a=met | complete
 n=3 r=2 | seat x b=, fail b=wait, late c=wait, answer x=wait, answer a=met | waiting
 n=3 r=2 | seat x a=, seat y b=, fail a=wait, fail b=wait, fail c=wait, answer x=wait, answer y=met | complete
+n=3 r=2 | late a=, seat x a=, fail b=wait, answer x=wait, answer a=wait, fail c=met | complete
 n=3 r=2 | promote c=, seat x b=, fail b=, fail a=, answer x=wait, seat y a=, answer y=wait, late c=met | waiting
 n=3 r=2 | keep x b=, seat x b=, seat y c=, fail b=, fail c=, answer a=, answer y=wait, answer x=met | complete
 n=3 r=2 pr=1 | seat x a=, seat y b=, fail a=wait, fail b=wait, fail c=impossible | waiting

@@ -93,10 +93,11 @@ impl ReadTally {
         self.replicas.bit(node) != 0
     }
 
-    /// Returns the replicas and their stand-ins.
+    /// Returns the replicas, their stand-ins, and the keepers that cannot stand in because they have refused the read.
     pub fn seated(&self) -> impl Iterator<Item = NodeId> + Clone {
-        let standing = self.keepers.iter().filter(|keeper| keeper.seat != 0).map(|keeper| keeper.node);
-        self.replicas.nodes().iter().copied().chain(standing)
+        let taken =
+            self.keepers.iter().filter(|keeper| keeper.seat != 0 || keeper.state == KeeperState::Refused);
+        self.replicas.nodes().iter().copied().chain(taken.map(|keeper| keeper.node))
     }
 
     /// Returns whether `node` was asked for its hints.
@@ -117,10 +118,27 @@ impl ReadTally {
     pub fn failed(&mut self, node: NodeId) {
         self.failed |= self.replicas.bit(node) & !self.answered;
         self.set_keeper(node, KeeperState::Gone);
+        self.move_stand_ins();
     }
 
     pub fn keeper_refused(&mut self, node: NodeId) {
         self.set_keeper(node, KeeperState::Refused);
+        self.move_stand_ins();
+    }
+
+    /// Gives the seats of failed replicas to the stand-ins of other replicas, if the read would otherwise fail. A
+    /// stand-in returns its hints for all replicas, so its reply is good for any seat.
+    fn move_stand_ins(&mut self) {
+        for at in 0..self.keepers.len() {
+            let Keeper { seat, state, .. } = self.keepers[at];
+            let is_spare =
+                seat & !self.failed != 0 && matches!(state, KeeperState::Asked | KeeperState::Answered);
+            if is_spare && self.is_hopeless() {
+                let lost =
+                    self.vacant().map(|node| self.replicas.bit(node)).find(|bit| bit & self.failed != 0);
+                self.keepers[at].seat = lost.unwrap_or(seat);
+            }
+        }
     }
 
     /// Records that a reachable replica has not responded in time. Stand-ins may count in its place, but the read still

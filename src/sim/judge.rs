@@ -18,6 +18,7 @@
 //! - The judge counts the votes behind all [`decisions`], and checks that late [`forwards`] have no effect.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - The [`status`] that a settled node shows an operator must match the truth, and its [`activity`] must be routine.
+//! - While faults last, the [`endurance`] check demands all that the remaining nodes can still do.
 //! - The errors of the [`clocks`] determine how early or late a value may expire.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
@@ -36,6 +37,7 @@ pub mod check;
 pub mod clocks;
 pub mod cost;
 pub mod decisions;
+pub mod endurance;
 pub mod expect;
 pub mod figures;
 pub mod footprint;
@@ -84,6 +86,7 @@ use crate::sim::judge::check::finding::{Check, Finding};
 use crate::sim::judge::clocks::Clocks;
 use crate::sim::judge::cost::ChangeCost;
 use crate::sim::judge::decisions::Decisions;
+use crate::sim::judge::endurance::Endurance;
 use crate::sim::judge::footprint::Footprint;
 use crate::sim::judge::forwards::Forwards;
 use crate::sim::judge::ghost::{Ghost, Harm};
@@ -130,6 +133,7 @@ pub struct Judge {
     changes: Changes,
     footprint: Footprint,
     spending: Spending,
+    endurance: Option<Endurance>,
     /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     /// The end of each node's log after its latest step.
@@ -161,6 +165,7 @@ impl Judge {
             changes: Changes::default(),
             footprint: Footprint::default(),
             spending: Spending::default(),
+            endurance: scenario.expect.endurance.map(|grace| Endurance::new(grace, scenario.expect.idle)),
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
@@ -173,6 +178,7 @@ impl Judge {
     /// therefore must not be injected.
     pub fn allows_next(&mut self, world: &World) -> bool {
         let Some((at, event)) = world.next_event() else { return true };
+        self.endurance.iter_mut().for_each(|it| it.follow(world, at, event));
         let changes_disks = match event {
             // Audit just before a targeted fault, when a premature promise is most likely to be exposed.
             Event::Fault { index } => {
@@ -684,6 +690,10 @@ impl Judge {
     /// Returns the results of the audit, the protocol check and any rehearsals.
     pub fn node_checks(&self) -> impl Iterator<Item = Check> {
         [self.audit.check(), self.protocol.check()].into_iter().chain(self.rehearsals.check())
+    }
+
+    pub fn endurance(&self) -> Option<Check> {
+        self.endurance.as_ref().map(Endurance::check)
     }
 
     pub fn spending(&self) -> &Spending {

@@ -19,6 +19,7 @@ fn patches() -> Vec<(PathBuf, String)> {
         "tests/mutants/second-exam",
         "tests/mutants/third-exam",
         "tests/mutants/fourth-exam",
+        "tests/mutants/fifth-exam",
     ]
     .into_iter()
     .flat_map(entries)

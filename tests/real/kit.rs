@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -48,7 +48,15 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     let first = std::process::id() % 200 * 100;
     let ports =
         std::iter::repeat_with(|| 10_000 + ((first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16);
-    ports.filter(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).take(count).collect()
+    ports.filter(|&port| is_free(port)).take(count).collect()
+}
+
+/// The probe must not listen. A child that another test is spawning holds a copy of the socket for a moment, and would
+/// accept and then reset a connection that is meant for the node.
+fn is_free(port: u16) -> bool {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).is_ok()
+        && socket.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
 }
 
 /// A node's directory, addresses and process (if running).

@@ -40,6 +40,10 @@ fn keys_above_a_lowered_limit_can_still_shrink_and_expire() {
     assert_eq!(client.insist(&["PERSIST", "text"]), Value::Integer(1));
     assert_eq!(client.call(&["SREM", "set", &large]), Value::Integer(1));
     assert!(client.call(&["RENAME", "hash", "ready"]).is_error());
+    assert!(client.call(&["MSET", "ready", "2", "text", &large[..2_000]]).is_error());
+    client.call(&["MULTI"]);
+    client.call(&["DEL", "ready", ""]);
+    client.call(&["EXEC"]);
     assert_eq!(client.call(&["GET", "ready"]), Value::from("1"));
 }
 

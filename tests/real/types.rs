@@ -32,6 +32,25 @@ fn only_one_client_can_claim_a_strong_key_by_renaming_it(a: &mut Client, b: &mut
     }
 }
 
+/// The second command makes many of the renames start over.
+fn a_rename_delivers_its_value_once(a: &mut Client, b: &mut Client) {
+    for _ in 0..20 {
+        a.insist(&["SET", "strong:from", "token"]);
+        a.send(&["RENAME", "strong:from", "strong:to"]);
+        b.call(&["EXPIRE", "strong:from", "999"]);
+        let mut take = || usize::from(b.call(&["GETDEL", "strong:to"]) == Value::from("token"));
+        let taken = take() + take() + take();
+        a.receive().expect("a reply");
+        assert!(taken + take() <= 1);
+
+        a.insist(&["HINCRBY", "sums", "field", "1"]);
+        a.send(&["RENAME", "sums", "drained"]);
+        b.call(&["HINCRBY", "sums", "field", "1"]);
+        let reply = format!("{:?}", a.receive());
+        assert!(!reply.contains("both keys"), "{reply}");
+    }
+}
+
 /// Checks that a client can read its own edits through any node, in both Redis protocol versions. The reply to an edit
 /// with `FULL` contains a context, and a read with this context returns the edited value.
 fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client) {
@@ -166,6 +185,7 @@ fn counters_sets_and_maps_work_through_any_node() {
 
     a_client_reads_its_own_edits_through_any_node(&mut a, &mut b);
     only_one_client_can_claim_a_strong_key_by_renaming_it(&mut a, &mut b);
+    a_rename_delivers_its_value_once(&mut a, &mut b);
 
     // A counter survives even if all nodes are killed. After a delete, it restarts from zero.
     nodes.iter_mut().for_each(Node::kill);

@@ -12,14 +12,14 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
 use crate::base::sorted::OrderBy;
-use crate::node::consistency::Consistency;
+use crate::node::consistency::{Consistency, Durability};
 use crate::node::context::Context;
 use crate::node::coordinate::route::{Route, all_write_demands};
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::replica::{Replica, votes};
-use crate::node::request::Rejection;
-use crate::quorum::need::shortfall;
+use crate::node::request::{Command, Expiry, Rejection};
+use crate::quorum::need::{Knob, shortfall};
 use crate::ring::preference;
 
 /// Returns the first other replica, in preference order, that has not gone silent. If all have gone silent, falls back
@@ -39,9 +39,11 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
     });
     ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let &nearest = usable.first()?;
-    // Even a replica that has been silent is more promising than one that has just said that it lacks the data.
+    // A replica that has only just fallen silent is more promising than one that has refused the write. So is any
+    // replica, compared to one that lacks the data.
+    let is_hopeful = !tried.contains(&nearest) && !overdue.contains(&nearest);
     usable.retain(|&mut node| {
-        node == nearest || !(tried.contains(&node) && route.placement.gains(node, route.slot))
+        node == nearest || !(tried.contains(&node) && (is_hopeful || route.placement.gains(node, route.slot)))
     });
     let responding = usable.iter().copied().find(|&node| ctx.responds(node)).unwrap_or(nearest);
     let chosen = first_without_doubt(&usable, key, ctx).unwrap_or(responding);
@@ -66,7 +68,41 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
             ctx.responses.is_swamped(node, ctx.now.mono),
         )
     });
-    first_without_doubt(&replicas, key, ctx).filter(|&home| home != ctx.me())
+    first_without_doubt(&replicas, key, ctx)
+        .filter(|home| *home != ctx.me() && !(is_ordinary && tried.contains(home)))
+}
+
+/// Returns whether this node has to coordinate a write although it is not a replica, because no replica can.
+/// Only a member may stand in: a sweep does not wait for non-members that are down, so writes held in a non-member's
+/// hints could be treated as deleted.
+pub fn must_stand_in(
+    route: &Route,
+    command: &Command,
+    consistency: &Consistency,
+    tried: &[NodeId],
+    ctx: &mut Context,
+) -> bool {
+    let replicas = route.placement.replicas(route.slot);
+    let is_absent =
+        |&node: &NodeId| !ctx.responds(node) || ctx.responses.is_cut_off(node, ctx.view.generation(node));
+    // A replica that has refused the write may still serve reads, so the result must not depend on the key's data.
+    let is_blind =
+        matches!(command, Command::Put { context: None, expiry: Expiry::Never | Expiry::At(_), .. });
+    let is_out = |node| is_absent(node) || is_blind && tried.contains(node);
+    if !consistency.sloppy
+        || !replicas.iter().all(is_out)
+        || route.placement.layout().member(ctx.me()).is_none()
+    {
+        return false;
+    }
+    let absent: PerReplica<NodeId> = replicas.iter().copied().filter(is_absent).collect();
+    for &node in &absent {
+        if ctx.responds(node) {
+            ctx.note_absent(node, ctx.now.mono);
+        }
+    }
+    // If every replica has refused, the client should learn why. Hints would only hide a full cluster.
+    !absent.is_empty()
 }
 
 /// Returns an error if this node should hand a forwarded write back, because the write needs a replica that is overdue
@@ -74,24 +110,40 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
 pub fn hand_back(
     route: &Route,
     key: &Bytes,
+    is_last_resort: bool,
     consistency: &Consistency,
     replica: &Replica,
     ctx: &mut Context,
 ) -> Result<(), Rejection> {
-    if replica.sync_wait(ctx.now.mono) > ctx.config.consistency.timeout {
+    let hangs = replica.sync_wait(ctx.now.mono) > ctx.config.consistency.timeout;
+    if hangs && (!is_last_resort || consistency.dw == Durability::AsAcknowledged) {
         return Err(Rejection::NO_COORDINATOR);
     }
-    let overdue = probe_overdue(route.placement.replicas(route.slot), key, ctx);
-    if overdue.is_empty() {
+    if is_last_resort || probe_overdue(route.placement.replicas(route.slot), key, ctx).is_empty() {
         return Ok(());
     }
-    let abstains = ctx.is_strong(key) && !votes::may_vote(route.slot, route.placement, replica, ctx);
-    let prompt = route
-        .replicas()
-        .mask(|node| ctx.usable(node) && !overdue.contains(&node) && !(abstains && node == ctx.me()));
-    let Some(short) = shortfall(&all_write_demands(route, consistency)?, |_| prompt) else { return Ok(()) };
+    let is_ailing = replica.is_out_of_space() || replica.store.engine.is_damaged();
+    let abstains =
+        ctx.is_strong(key) && (is_ailing || !votes::may_vote(route.slot, route.placement, replica, ctx));
+    let (replicas, demands) = (route.replicas(), all_write_demands(route, consistency)?);
+    let is_prompt = |node| ctx.usable(node) && !ctx.is_overdue(node) && !(abstains && node == ctx.me());
+    let Some(mut short) = shortfall(&demands, |_| replicas.mask(is_prompt)) else { return Ok(()) };
+    let absent: PerReplica<NodeId> =
+        replicas.nodes().iter().copied().filter(|&node| !is_prompt(node)).collect();
+    let stand_ins = preference::stand_ins(route.placement, route.slot, is_prompt, &absent);
+    let seats = replicas.mask(|node| is_prompt(node) || stand_ins.iter().any(|pair| pair.1 == node));
+    if consistency.sloppy && shortfall(&demands, |_| seats).is_none() {
+        // This tells the sender that only true replicas are lacking, so it can insist with good prospects.
+        short.knob = Knob::Pw;
+    }
     ctx.fact(Fact::CoordinatorCutOff);
     Err(Rejection::unavailable(short))
+}
+
+/// Returns whether the other replicas that respond promptly could complete a write without this node.
+pub fn others_suffice(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
+    let prompt = route.replicas().mask(|node| node != ctx.me() && ctx.usable(node) && !ctx.is_overdue(node));
+    all_write_demands(route, consistency).is_ok_and(|demands| shortfall(&demands, |_| prompt).is_none())
 }
 
 /// Returns the usable `nodes` that are overdue, and probes each of them once per gossip round.
@@ -202,7 +254,7 @@ mod tests {
         bench.act(|replica, ctx| {
             let placement = ctx.placement.expect("the cluster has formed");
             let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
-            hand_back(&route, key, &Consistency::default(), replica, ctx).is_err()
+            hand_back(&route, key, false, &Consistency::default(), replica, ctx).is_err()
         })
     }
 

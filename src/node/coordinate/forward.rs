@@ -12,7 +12,7 @@
 //!
 //! A replica that expects to miss the quorum *hands the write back* without applying it, and the sender tries another
 //! replica ([`choose`](crate::node::coordinate::choose)). If the sender has no better choice, it *insists*: it sends
-//! the write with the highest hop count, which forbids the recipient to hand it back or pass it on.
+//! the write with the highest hop count, which obliges the recipient to coordinate it if its disk permits.
 
 use alloc::boxed::Box;
 
@@ -44,6 +44,8 @@ pub struct Way {
     pub hops: u8,
     /// The replicas that have handed the request back to this node.
     pub tried: PerReplica<NodeId>,
+    /// Those of them that only doubted their links and have not been asked again. The most promising one is last.
+    pub hesitant: PerReplica<NodeId>,
     /// The replica that must take the request after all, because no other is more likely to succeed.
     pub insists_on: Option<NodeId>,
     /// How long the request has been on its way, as far as this node can tell.
@@ -60,26 +62,57 @@ impl Way {
         (1..HOPS_MAX).contains(&self.hops)
     }
 
+    /// Returns the way of a request that this node cannot coordinate, even if it is a replica.
+    pub fn passed_on(&self, key: &[u8], ctx: &Context) -> Way {
+        let mut way = self.clone();
+        if ctx.is_replica(key) && !way.tried.contains(&ctx.me()) && way.tried.try_push(ctx.me()).is_ok() {
+            way.insist_if_needed(key, ctx);
+        }
+        way
+    }
+
     /// Returns the hop count for `to`. A recipient that is overdue was chosen for lack of a better one.
     fn hops_to(&self, to: NodeId, ctx: &Context) -> u8 {
         if self.tried.contains(&to) || ctx.is_overdue(to) { HOPS_MAX } else { self.hops + 1 }
     }
 
     /// Returns the way of another attempt after `node` has rejected the request, or `None` if the rejection is final.
-    /// Only the node that the client contacted tries again, and it asks each replica at most twice.
+    /// Only the node that the client contacted tries again, and it insists on each replica at most once.
     fn after_rejection(mut self, node: NodeId, why: Rejection, key: &[u8], ctx: &Context) -> Option<Way> {
-        if self.hops > 0 || !why.is_of_one_coordinator() || self.tried.contains(&node) {
+        let has_insisted = self.insists_on.take().is_some();
+        if self.hops > 0 || !why.is_of_one_coordinator() || self.tried.contains(&node) && !has_insisted {
             return None;
         }
-        self.tried.try_push(node).ok()?;
-        let is_better =
-            |&other: &NodeId| !self.tried.contains(&other) && ctx.usable(other) && !ctx.is_overdue(other);
-        let has_better = ctx.placement?.replicas(slot_of(key)).iter().any(is_better);
-        if !has_better && matches!(why, Rejection::Timeout { .. }) {
+        if !has_insisted {
+            self.tried.try_push(node).ok()?;
+            match why {
+                Rejection::Unavailable { knob: Knob::Pw, .. } => self.hesitant.push(node),
+                Rejection::Unavailable { .. } if why != Rejection::NO_COORDINATOR => {
+                    self.hesitant.insert(0, node);
+                }
+                _ => {}
+            }
+        } else if !why.is_of_one_disk() && self.hesitant.is_empty() {
             return None;
         }
-        self.insists_on = (!has_better && !why.is_of_one_disk() && ctx.usable(node)).then_some(node);
+        if matches!(why, Rejection::Timeout { .. }) && self.untried(key, ctx).next().is_none() {
+            return None;
+        }
+        self.insist_if_needed(key, ctx);
         Some(self)
+    }
+
+    /// Returns the prompt replicas that have not handed the request back.
+    fn untried(&self, key: &[u8], ctx: &Context) -> impl Iterator<Item = NodeId> {
+        let replicas = ctx.placement.map(|it| it.replicas(slot_of(key))).unwrap_or_default().iter().copied();
+        replicas.filter(|&node| !self.tried.contains(&node) && ctx.usable(node) && !ctx.is_overdue(node))
+    }
+
+    fn insist_if_needed(&mut self, key: &[u8], ctx: &Context) {
+        if self.untried(key, ctx).all(|node| ctx.is_in_doubt(node)) {
+            self.hesitant.retain(|&mut node| ctx.usable(node));
+            self.insists_on = self.hesitant.pop();
+        }
     }
 }
 
@@ -203,9 +236,16 @@ impl Forwards {
     /// requests either, later writes go to other replicas.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
-        if !core::mem::take(&mut forward.may_be_queued) {
+        let may_be_queued = core::mem::take(&mut forward.may_be_queued);
+        if !may_be_queued {
             ctx.note_absent(forward.to, forward.started);
-        } else if ctx.responses.probed(forward.to) < Some(forward.started) {
+        }
+        // During an outage, the recipient may be waiting for another replica, and later requests may depend on it.
+        let is_needed = ctx.is_in_doubt(forward.to)
+            && ctx.placement.is_some_and(|it| {
+                it.replicas(slot_of(&forward.request.key)).iter().any(|&node| !ctx.usable(node))
+            });
+        if (may_be_queued || is_needed) && ctx.responses.probed(forward.to) < Some(forward.started) {
             choose::probe(forward.to, &forward.request.key, ctx);
         }
         let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);

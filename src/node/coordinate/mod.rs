@@ -35,7 +35,7 @@ use crate::node::coordinate::list::Listings;
 use crate::node::coordinate::read::Reads;
 use crate::node::coordinate::register::Registers;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::write::{Writes, is_stand_in_write};
+use crate::node::coordinate::write::Writes;
 use crate::node::fact::Fact;
 use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::message::{Held, Message, key_is_valid};
@@ -125,8 +125,8 @@ impl Coordinator {
         let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
         let consistency = if is_register { of_registers(&consistency) } else { consistency };
         let (hops, is_write) = (way.hops, request.command.is_write());
-        if is_write && way.may_hand_back() && placement.owns(ctx.me(), slot) {
-            choose::hand_back(route, &request.key, &consistency, replica, ctx)?;
+        if is_write && hops > 0 && placement.owns(ctx.me(), slot) {
+            choose::hand_back(route, &request.key, !way.may_hand_back(), &consistency, replica, ctx)?;
         }
         let is_for_home =
             hops == 0 && if is_register { is_write } else { is_for_home(&request, route, &consistency) };
@@ -135,7 +135,8 @@ impl Coordinator {
             return self.forwards.begin(asker, &way, route, request, consistency, to, ctx);
         }
         let mut forward = |request: Request, ctx: &mut Context| {
-            let to = choose::nearest(route, &request.key, &way.tried, ctx);
+            let way = way.passed_on(&request.key, ctx);
+            let to = way.insists_on.or_else(|| choose::nearest(route, &request.key, &way.tried, ctx));
             self.forwards.begin(asker, &way, route, request, consistency, to, ctx)
         };
         if ctx.now.mono < self.outdated_until && hops < HOPS_MAX && forward(request.clone(), ctx).is_ok() {
@@ -152,7 +153,7 @@ impl Coordinator {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
         }
         let is_replica = placement.owns(ctx.me(), slot);
-        if !is_replica && !is_stand_in_write(route, &consistency, ctx) {
+        if !is_replica && !choose::must_stand_in(route, &request.command, &consistency, &way.tried, ctx) {
             return if hops < HOPS_MAX { forward(request, ctx) } else { Err(Rejection::NO_COORDINATOR) };
         }
         let begun = match (replica.is_backlogged(ctx.me(), ctx), is_replica) {
@@ -163,9 +164,7 @@ impl Coordinator {
             }
         };
         match begun {
-            // A node that has just joined knows less about the other replicas than the sender does.
-            Err(Rejection::Rebuilding) if way.may_hand_back() => begun,
-            Err(why) if why.is_of_one_disk() && is_replica && hops < HOPS_MAX => {
+            Err(why) if is_replica && passes_on(why, &way, route, &consistency, ctx) => {
                 let forwarded = forward(request, ctx);
                 ctx.out.facts.extend(forwarded.is_ok().then_some(Fact::WritePassedOn));
                 forwarded.map_err(|_| why)
@@ -201,20 +200,7 @@ impl Coordinator {
         if Some(ctx.now.mono) < self.suspended_until {
             return Err(Rejection::Damaged);
         }
-        if !key_is_valid(&request.key) {
-            return Err(Rejection::KeyLength { max: KEY_MAX as u32 });
-        }
-        let value_max =
-            if request.command.adds_no_data() { VALUE_MAX } else { ctx.config.value_max as usize };
-        let bytes_max = siblings_bytes_max(value_max);
-        if let Command::Edit { edits } = &request.command
-            && !edits_are_valid(edits, bytes_max)
-        {
-            return Err(Rejection::Edits { max: EDITS_MAX as u32, bytes: bytes_max as u32 });
-        }
-        if request.command.value_bytes() > value_max {
-            return Err(Rejection::ValueLength { max: ctx.config.value_max });
-        }
+        check_sizes(request, ctx.config.value_max)?;
         if consistency.timeout == Duration::ZERO || consistency.timeout > TIMEOUT_MAX {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });
@@ -379,6 +365,37 @@ fn is_for_home(request: &Request, route: &Route, consistency: &Consistency) -> b
     let n = route.placement.layout().n;
     matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts))
         && consistency.w.needed(n).is_ok_and(|needed| needed > n / 2)
+}
+
+/// Returns whether a replica that cannot coordinate a write should itself forward the write to another replica.
+fn passes_on(why: Rejection, way: &Way, route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
+    match why {
+        // A node that has just joined knows less about the other replicas than the sender does.
+        Rejection::Rebuilding if way.may_hand_back() => false,
+        // This node would have only one attempt, whereas the sender can try every replica or stand in.
+        Rejection::Damaged | Rejection::DiskFull if way.may_hand_back() => {
+            choose::others_suffice(route, consistency, ctx)
+        }
+        _ => why.is_of_one_disk() && way.hops < HOPS_MAX,
+    }
+}
+
+/// Rejects a request whose key, value or edits are too long. `limit` is the configured size of the largest value.
+pub fn check_sizes(request: &Request, limit: u32) -> Result<(), Rejection> {
+    if !key_is_valid(&request.key) {
+        return Err(Rejection::KeyLength { max: KEY_MAX as u32 });
+    }
+    let value_max = if request.command.adds_no_data() { VALUE_MAX } else { limit as usize };
+    let bytes_max = siblings_bytes_max(value_max);
+    if let Command::Edit { edits } = &request.command
+        && !edits_are_valid(edits, bytes_max)
+    {
+        return Err(Rejection::Edits { max: EDITS_MAX as u32, bytes: bytes_max as u32 });
+    }
+    if request.command.value_bytes() > value_max {
+        return Err(Rejection::ValueLength { max: limit });
+    }
+    Ok(())
 }
 
 /// Returns whether a register read requires fewer than a majority of the `n` replicas. Such a read may return a stale

@@ -54,7 +54,7 @@ pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, 
 /// so the last stand-in must not go to a replica that may yet respond.
 pub fn dead_first(absent: impl Iterator<Item = NodeId>, ctx: &Context) -> PerReplica<NodeId> {
     let mut absent: PerReplica<NodeId> = absent.collect();
-    absent.order_by_key(|&node| ctx.may_respond(node));
+    absent.order_by_key(|&node| (ctx.may_respond(node), ctx.usable(node)));
     absent
 }
 

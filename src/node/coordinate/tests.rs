@@ -333,6 +333,25 @@ fn a_replica_whose_disk_hangs_hands_writes_back() {
     assert_eq!(forward(&mut coordinator, &mut bench, 2, life), [Message::Forwarded { op: OpId(2), outcome }]);
 }
 
+#[test]
+fn a_late_coordinator_is_probed_only_during_an_outage() {
+    for (running, probes) in [(4, 0), (3, 1)] {
+        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(running));
+        bench.placement = Bench::new(4).placement;
+        let key = bench.key(false);
+        begin(&mut coordinator, &mut bench, &key, put());
+        let op = op_of(&bench.sent()[0].1);
+        for _ in 0..2 {
+            bench.pass(Duration::from_millis(100));
+            bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
+        }
+        assert_eq!(
+            bench.sent().iter().filter(|(_, sent)| matches!(sent, Message::Fetch { .. })).count(),
+            probes
+        );
+    }
+}
+
 /// Such a timeout comes from a query that precedes the write, so nothing has been applied.
 #[test]
 fn a_forwarded_write_that_is_rejected_with_a_timeout_goes_to_each_replica_once() {

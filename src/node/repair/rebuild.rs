@@ -267,7 +267,13 @@ impl Rebuild {
         if is_compared {
             job.floors.note(from, &covered, floor);
             let own = &mut replica.store.floor;
+            let is_vouched =
+                own.series() > 0 && job.floors.proven(from, &covered, own.series()).next().is_some();
             own.extend(job.floors.proven(from, &covered, own.series()));
+            // The slots may wait for another source for days, and this one may not outlast the wait.
+            if is_vouched && job.why == Why::DiskLost && replica.store.engine.pin_ingestions(ctx.disk) {
+                replica.completeness.record(&mut replica.store, ctx);
+            }
         }
         job.note_complete(&covered, replica, ctx);
         job.note_received(replica);
@@ -403,7 +409,6 @@ impl RebuildTask {
             .store
             .floor
             .extend(slots.iter().copied().filter(|&slot| replica.completeness.is_proven(slot, series)));
-        replica.store.record_floor(ctx.disk);
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }

@@ -53,6 +53,7 @@ use crate::repair::exchange::Exchange;
 use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
+use crate::ring::slots::SlotSet;
 use crate::storage::{Position, RepairError, Suspect};
 
 /// The table repair in progress, if any.
@@ -241,6 +242,9 @@ impl TableRepair {
             // A crash must not leave the new table together with the old actors.
             return replica.numbering.end_life();
         }
+        if self.task.as_ref().is_some_and(|task| !task.withdraw_floor(replica, ctx)) {
+            return;
+        }
         match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
             Ok(()) => {
                 ctx.fact(Fact::RewriteStarted);
@@ -351,6 +355,21 @@ impl TableRepairTask {
         })
     }
 
+    /// Withdraws the floor from the incomplete slots that no source could supply. The repair does not wait for them, so
+    /// the floor would declare their lost keys deleted. Returns false if the change cannot be made durable.
+    fn withdraw_floor(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
+        let Some(placement) = ctx.placement else { return false };
+        let mut lost = SlotSet::default();
+        for slot in self.refetch.unknown_slots().filter(|&slot| replica.store.floor.of(slot) > 0) {
+            if !replica.completeness.is_readable(slot, ctx.identity)
+                && !self.refetch.is_known(slot, &Vec::from_iter(sources(slot, ctx.me(), placement)))
+            {
+                lost.insert(slot);
+            }
+        }
+        lost.is_empty() || replica.store.withdraw_floor(&lost, ctx.disk).is_ok()
+    }
+
     /// Returns whether every other replica of some affected slot has reported damage in that slot.
     fn may_hold_last_copy(&self, ctx: &Context) -> bool {
         let Some(placement) = ctx.placement.filter(|_| self.refetch.is_shared()) else { return false };
@@ -389,5 +408,41 @@ impl TableRepairTask {
             (!left.is_empty()).then(|| keyspace::entry(key, left))
         });
         Some(entries.filter(|(key, _)| self.suspect.contains(key)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::identity::Memory;
+    use crate::node::replica::floor::Floor;
+    use crate::node::testing::{Bench, written};
+    use crate::repair::refetch::Content;
+
+    #[test]
+    fn a_rebuilding_node_withdraws_its_floor_from_the_slots_that_no_source_can_supply() {
+        let mut bench = Bench::new(3);
+        let key = bench.key(true);
+        bench.act(|replica, ctx| replica.merge(&key, &written("value"), ctx)).expect("the disk works");
+        bench.restart_without_table();
+        bench.shared.identity.memory = Memory::Less { since: bench.shared.identity.generation };
+        bench.replica.store.floor = Floor::new(2, [Slot(7), Slot(8)].into_iter());
+        let part = |to| Part { from: (Slot(7), Bytes::default()), to: (Slot(to), Bytes::default()) };
+        let mut refetch = Refetch::new([part(9)].into(), [NodeId(2), NodeId(3)].into(), 1);
+        for (node, end) in [(2, 8), (3, 9)] {
+            let unknown = [part(end)].into();
+            let content = Content { part: part(9), entries: Vec::new(), unknown, may_pass: true, next: None };
+            assert!(refetch.take(NodeId(node), content));
+        }
+        let logged = bench.act(|replica, ctx| {
+            let suspect = replica.store.engine.suspects(ctx.disk).remove(0);
+            let task =
+                TableRepairTask::begin(suspect, ctx.placement.expect("a layout"), ctx).expect("sources");
+            assert!(TableRepairTask { refetch, ..task }.withdraw_floor(replica, ctx));
+            Floor::load(&mut replica.store.engine, ctx.disk)
+        });
+        for floor in [&logged, &bench.replica.store.floor] {
+            assert_eq!([7, 8].map(|slot| floor.of(Slot(slot))), [0, 2]);
+        }
     }
 }

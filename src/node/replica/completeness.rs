@@ -29,6 +29,8 @@ use crate::storage::Position;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
+    /// Whether the node found a valid [`Note`] at startup.
+    has_note: bool,
     /// The end of the log at the latest change to `received`.
     recorded: Position,
     /// The newest layout for which this node has received all its slots. A later layout may void parts of `received`.
@@ -55,6 +57,7 @@ impl Unproven {
     }
 }
 
+/// The record of a transfer's progress. In the log, it always follows a record of the floor.
 #[derive(Clone, Debug, Encode, Decode)]
 struct Note {
     /// The data loss, if any, that caused this node to fetch the slots. A stored note about a different loss is
@@ -78,6 +81,7 @@ impl Completeness {
         let note = note.and_then(|bytes| keyspace::decode_value::<Note>(&bytes).ok());
         let note = note.filter(|note| note.loss == identity.loss() && note.layout == layout);
         Completeness {
+            has_note: note.is_some(),
             received: note.map(|note| note.received).unwrap_or_default(),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).ok(),
@@ -115,8 +119,8 @@ impl Completeness {
         Ok(())
     }
 
-    /// Restricts a newly loaded floor to the complete slots. If the floor's record omits a complete slot, the log may
-    /// have lost that slot's data along with a later record. A floor would then delete the data on every replica.
+    /// Restricts a newly loaded floor to the slots for which it still holds. If its record omits a complete slot, the
+    /// log may have lost that slot's data along with a later record. A floor would then delete it on every replica.
     pub fn restore_floor(&mut self, store: &mut Store, ctx: &mut Context) {
         let series = store.floor.series();
         if series == 0 {
@@ -124,7 +128,9 @@ impl Completeness {
         }
         let (recorded, omitted): (Vec<_>, Vec<_>) =
             self.complete_slots(series, ctx).partition(|&slot| store.floor.of(slot) > 0);
-        store.floor.place(recorded.into_iter());
+        // Only a note about this loss and this layout shows that the floor's record is current.
+        let vouched = self.vouched_slots(&store.floor, |_| self.has_note, ctx);
+        store.floor.place(recorded.into_iter().chain(vouched));
         if !omitted.is_empty() && self.doubt(&omitted, store, ctx).is_err() {
             self.unproven = Unproven::all(ctx.identity.series);
         }
@@ -158,18 +164,20 @@ impl Completeness {
 
     /// Returns the complete slots that this node replicates, including those in doubt.
     fn held_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
-        let runs = ctx
-            .placement
-            // A forced layout can reassign slots to a lost node after the node has deleted their data.
-            .filter(|placement| !placement.layout().is_lost(ctx.me()))
-            .into_iter()
-            .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
-        runs.flatten().map(Slot).filter(move |&slot| self.is_complete(slot, ctx))
+        owned_slots(ctx).filter(move |&slot| self.is_complete(slot, ctx))
+    }
+
+    /// Returns the slots of a lost disk that `floor` covers although they are incomplete, for example because one
+    /// source has vouched for them while another is down. That floor may be the last evidence of a delete.
+    fn vouched_slots(&self, floor: &Floor, is_current: impl Fn(Slot) -> bool, ctx: &Context) -> Vec<Slot> {
+        let is_vouched =
+            |&slot: &Slot| floor.of(slot) > 0 && !self.is_complete(slot, ctx) && is_current(slot);
+        ctx.identity.loss().map(|_| owned_slots(ctx).filter(is_vouched).collect()).unwrap_or_default()
     }
 
     /// Returns the slots that the present `floor` may cover under a new layout. A doubt does not count against a slot
     /// that the floor covers already: either a source has since proven the slot, or the doubt is about newer writes.
-    pub fn slots_under(&self, floor: &Floor, ctx: &Context) -> Vec<Slot> {
+    fn slots_under(&self, floor: &Floor, ctx: &Context) -> Vec<Slot> {
         let is_proven = |&slot: &Slot| floor.of(slot) > 0 || self.is_proven(slot, floor.series());
         self.held_slots(ctx).filter(is_proven).collect()
     }
@@ -196,12 +204,15 @@ impl Completeness {
         has_grown
     }
 
-    fn record(&mut self, store: &mut Store, ctx: &mut Context) {
+    /// Logs the floor and the received slots. Their data must be in the log or in pinned tables.
+    pub fn record(&mut self, store: &mut Store, ctx: &mut Context) {
         let layout = ctx.placement.map(Placement::id).unwrap_or_default();
         let note = Note { loss: ctx.identity.loss(), layout, received: self.received.clone() };
         // If the note cannot be written, the node requests these slots again after its next restart. It must still
         // wait for their data to become durable.
-        let _optional = store.write(keyspace::SENT, &note, ctx.disk);
+        if store.record_floor(ctx.disk) {
+            let _optional = store.write(keyspace::SENT, &note, ctx.disk);
+        }
         self.record_whole(store, ctx);
         self.recorded = store.appended();
     }
@@ -219,9 +230,10 @@ impl Completeness {
     }
 
     /// Forgets the slots that this node does not own under the new layout, and those whose replicas have changed since
-    /// the previous placement, `before`.
+    /// the previous placement, `before`. Also moves the floor to the new layout.
     pub fn relocate(&mut self, before: &Placement, store: &mut Store, ctx: &mut Context) {
-        let Some(placement) = ctx.placement.filter(|_| !self.received.is_empty()) else { return };
+        let Some(placement) = ctx.placement else { return };
+        let had_slots = !self.received.is_empty();
         // Under a layout that this node has skipped, the slots may have belonged to other nodes.
         let (me, is_continuous) = (ctx.me(), placement.history().versions().1 <= before.id().version);
         self.received.retain(|slot| {
@@ -230,7 +242,19 @@ impl Completeness {
                 && placement.has_same_replicas(before, slot)
                 && !placement.is_outdated(before.id(), slot)
         });
-        self.record(store, ctx);
+        let is_kept = |slot| is_continuous && before.owns(me, slot) && !placement.gains(me, slot);
+        let (complete, mut vouched) =
+            (self.slots_under(&store.floor, ctx), self.vouched_slots(&store.floor, is_kept, ctx));
+        // The floor's record must not outlive the data.
+        if !vouched.is_empty() && !store.engine.pin_ingestions(ctx.disk) {
+            vouched.clear();
+        }
+        store.floor.place(complete.iter().chain(&vouched).copied());
+        if had_slots || !vouched.is_empty() {
+            self.record(store, ctx);
+        } else {
+            store.record_floor(ctx.disk);
+        }
     }
 
     /// Deletes the record of the received slots. Called once every slot is complete and whenever the node learns of
@@ -241,6 +265,16 @@ impl Completeness {
             let _ = store.engine.put(keyspace::SENT, None, disk);
         }
     }
+}
+
+fn owned_slots(ctx: &Context) -> impl Iterator<Item = Slot> {
+    let runs = ctx
+        .placement
+        // A forced layout can reassign slots to a lost node after the node has deleted their data.
+        .filter(|placement| !placement.layout().is_lost(ctx.me()))
+        .into_iter()
+        .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
+    runs.flatten().map(Slot)
 }
 
 #[cfg(test)]
@@ -311,6 +345,25 @@ mod tests {
         let complete = Completeness { unproven: Unproven::all(2), ..Completeness::default() };
         let floor = Floor::new(2, [Slot(7)].into_iter());
         assert_eq!(Bench::new(3).act(|_, ctx| complete.slots_under(&floor, ctx)), [Slot(7)]);
+    }
+
+    #[test]
+    fn an_incomplete_slot_keeps_its_floor_through_a_restart_only_if_the_record_is_current() {
+        for (loss, has_new_layout, expected) in [(4, false, 2), (9, false, 0), (4, true, 0)] {
+            let mut bench = Bench::new(3);
+            bench.shared.identity.memory = Memory::Less { since: Generation::nth(4) };
+            bench.replica.store.floor = Floor::new(2, [Slot(7)].into_iter());
+            let before = bench.placement.clone();
+            bench.act(|replica, ctx| Completeness::default().relocate(&before, &mut replica.store, ctx));
+            bench.shared.identity.memory = Memory::Less { since: Generation::nth(loss) };
+            let layout = if has_new_layout { before.id().next() } else { before.id() };
+            bench.act(|replica, ctx| {
+                let store = &mut replica.store;
+                store.floor = Floor::load(&mut store.engine, ctx.disk);
+                Completeness::open(ctx.identity, layout, store, ctx.disk).restore_floor(store, ctx);
+                assert_eq!(store.floor.of(Slot(7)), expected);
+            });
+        }
     }
 
     #[test]

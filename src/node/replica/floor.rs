@@ -62,6 +62,10 @@ impl Floor {
         }
     }
 
+    pub fn withdraw(&mut self, slots: &SlotSet) {
+        self.slots.retain(|slot| !slots.contains(slot));
+    }
+
     /// Returns a slot's floor: the series below which this node has every write to that slot.
     pub fn of(&self, slot: Slot) -> u32 {
         if self.slots.contains(slot) { self.series } else { 0 }

@@ -450,7 +450,10 @@ impl Replica {
     /// Makes all appended data durable and closes the engine.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         self.store.engine.shorten_log(disk).map_err(|poisoned| poisoned.why)?;
-        if self.store.floor.series() > 0 && !self.store.engine.is_full() {
+        if self.store.floor.series() > 0
+            && !self.store.engine.is_full()
+            && self.store.engine.pin_ingestions(disk)
+        {
             // The floor may cover more slots than its last record does.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);
         }

@@ -24,6 +24,7 @@ use crate::node::replica::unsynced::Unsynced;
 use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
 use crate::repair::refetch::Place;
+use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 
@@ -281,18 +282,29 @@ impl Store {
         self.floor.of(slot_of(key))
     }
 
-    /// Logs the floor's present slots, after their data. If the write fails, a restart withholds the floor from any new
-    /// slots until the next sweep.
-    pub fn record_floor(&mut self, disk: &mut dyn Disk) {
-        if self.floor.series() > 0 {
-            self.floor.record(&mut self.engine, disk).ok();
-        }
+    /// Logs the floor's present slots, after their data. Returns false if the write fails, in which case a restart
+    /// withholds the floor from any new slots until the next sweep.
+    pub fn record_floor(&mut self, disk: &mut dyn Disk) -> bool {
+        self.floor.series() == 0 || self.floor.record(&mut self.engine, disk).is_ok()
     }
 
     /// Adopts the floor of a sweep, whose record at `position` must be durable. The record counts as a write of keys,
     /// because the other replicas rely on it when they remove their tombstones.
     pub fn adopt_floor(&mut self, floor: Floor, position: Position) {
         (self.floor, self.last_durable) = (floor, self.last_durable.max(Some(position)));
+    }
+
+    /// Withdraws the floor from `slots` and syncs the log.
+    pub fn withdraw_floor(&mut self, slots: &SlotSet, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        if !disk.responds() || !self.engine.pin_ingestions(disk) {
+            return Err(StoreError::Overloaded);
+        }
+        let mut floor = self.floor.clone();
+        floor.withdraw(slots);
+        floor.record(&mut self.engine, disk)?;
+        self.engine.sync_now(disk)?;
+        self.floor = floor;
+        Ok(())
     }
 
     /// Discards the floor and syncs the log.

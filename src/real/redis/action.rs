@@ -5,8 +5,10 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
-use crate::node::request::{Command, Options, Request};
+use crate::node::coordinate::check_sizes;
+use crate::node::request::{Command, Options, Outcome, Request};
 use crate::real::redis::clients::About;
+use crate::real::redis::reply;
 use crate::real::redis::resp::{Dialect, Value};
 use crate::real::redis::shape::{Shape, Show};
 use crate::real::redis::task::Task;
@@ -58,6 +60,16 @@ pub enum Action {
 }
 
 impl Action {
+    /// Rejects a write to several keys as a whole if one of its parts can never succeed.
+    pub fn within_limits(self, value_max: u32) -> Action {
+        let Action::Ask { requests, .. } = &self else { return self };
+        let mut writes = requests.iter().filter(|request| requests.len() > 1 && request.command.is_write());
+        match writes.find_map(|request| check_sizes(request, value_max).err()) {
+            Some(why) => Action::Reply(Value::Error(reply::error(&Outcome::Rejected(why)))),
+            None => self,
+        }
+    }
+
     /// Returns an action that sends `requests` to the node. The reply has the same format as in Redis.
     pub fn ask(shape: Shape, requests: Requests) -> Action {
         Action::Ask { requests, shape, full: false }

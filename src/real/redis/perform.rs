@@ -20,7 +20,7 @@ pub fn touches(action: &Action) -> Vec<Touch> {
 
 /// Executes an action and returns the reply.
 pub async fn perform(action: Action, handle: &Handle) -> Value {
-    match action {
+    match action.within_limits(handle.server.node.value_max) {
         Action::Reply(value) => value,
         Action::Ask { requests, shape, full } => {
             let inherited = handle.inherited(&requests[0].options);

@@ -367,6 +367,11 @@ impl Session {
     /// Starts the command in `words`. `bytes` is the size of its request. Returns false if the command must wait for an
     /// earlier one.
     fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize, strong: &StrongPrefixes) -> bool {
+        let action = if self.transaction.is_none() {
+            action.within_limits(self.server.node.value_max)
+        } else {
+            action
+        };
         match (action, &mut self.transaction) {
             (Action::Quit(value), _) => {
                 self.done(value);

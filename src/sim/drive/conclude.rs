@@ -65,6 +65,9 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);
     recovery.push(judge.spending().check(world));
+    if let Some(check) = judge.endurance() {
+        if is_unmeasured(&check) { &mut checks } else { &mut recovery }.push(check);
+    }
     // Damage caused by a fault must be repaired in time. If no fault caused damage, the disks must be intact.
     let storage = check::storage::check(world.hosts().iter().map(|host| &host.disk));
     if judge.ghost().is_quiet() { &mut checks } else { &mut recovery }.push(storage);

@@ -234,7 +234,7 @@ fn served(Served { from, hosts }: &Served, history: &[Operation]) -> Check {
 
 /// Returns whether the operation succeeded or was rejected because of what its key holds. A healthy cluster would
 /// reject such an operation too.
-fn is_served(result: &End) -> bool {
+pub fn is_served(result: &End) -> bool {
     use Rejection::{Changed, Large, Overflow, Siblings, Type};
     result.class() == Class::Ok
         || matches!(

@@ -174,6 +174,9 @@ impl Protocol {
                 self.floors.note(floor(host));
                 finding
             }
+            Observation::Reached { host, fact: Fact::HintDelivered, .. } => {
+                return self.replies.delivered_hint(host);
+            }
             Observation::ProposalArrived { host, ref key, ballot } => {
                 return self.replies.note_proposal(host, key, ballot);
             }

@@ -41,6 +41,7 @@ pub(super) struct File {
     availability: Option<As<Ppm>>,
     failures: Option<Spanned<u64>>,
     served: Option<Served>,
+    endurance: Option<As<Duration>>,
     last_read: BTreeMap<String, Vec<String>>,
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
@@ -142,6 +143,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         breaks,
         availability,
         served: file.served.map(|served| served.check(stage)).transpose()?,
+        endurance: file.endurance.map(|span| span.0),
         last_read: file.last_read.into_iter().collect(),
         throughput: file.throughput.map(|share| share.0),
         latency: file

@@ -47,6 +47,8 @@ pub struct Expect {
     pub breaks: Vec<Guarantee>,
     pub availability: Option<Availability>,
     pub served: Option<Served>,
+    /// The time within which the remaining nodes must adapt to faults that last.
+    pub endurance: Option<Duration>,
     /// The values that the last read of each key must return, in any order.
     pub last_read: SortedMap<String, Vec<String>>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.

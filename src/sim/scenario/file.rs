@@ -33,6 +33,7 @@ pub(super) enum Draw {
 #[serde(rename_all = "lowercase")]
 pub(super) enum Family {
     Siege,
+    Standoff,
     Lifecycle,
     Drill,
     Trial,

@@ -28,6 +28,7 @@ mod routine;
 mod selective;
 mod siege;
 mod spares;
+mod standoff;
 mod storm;
 mod trial;
 pub mod variation;
@@ -41,6 +42,8 @@ use crate::file::{self, Problem};
 
 /// The value of `draw` that selects [sieges](siege).
 const SIEGE: &str = "siege";
+/// The value of `draw` that selects [standoffs](standoff).
+const STANDOFF: &str = "standoff";
 /// The value of `draw` that selects [lifecycles](lifecycle).
 const LIFECYCLE: &str = "lifecycle";
 /// The value of `draw` that selects [drills](drill).
@@ -58,6 +61,7 @@ pub fn is_drawn(text: &str) -> bool {
     let kinds = [
         Value::Boolean(true),
         SIEGE.into(),
+        STANDOFF.into(),
         LIFECYCLE.into(),
         DRILL.into(),
         TRIAL.into(),
@@ -93,10 +97,17 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
 fn draw_kind(mut draft: Draft, kind: Option<Value>) -> Result<Draft, Problem> {
     let (has_clients, has_faults) = (draft.made.contains_key("clients"), draft.made.contains_key("fault"));
     draft.check_thoroughly();
-    // A node that has moved stays out for a few seconds, which sieges, drills and trials do not allow for.
-    cluster::draw_identities(&mut draft, [SIEGE, DRILL, TRIAL].iter().all(|&name| kind != Some(name.into())));
+    // A node that has moved stays out for a few seconds, which these kinds of world do not allow for.
+    cluster::draw_identities(
+        &mut draft,
+        [SIEGE, STANDOFF, DRILL, TRIAL].iter().all(|&name| kind != Some(name.into())),
+    );
     if kind == Some(SIEGE.into()) {
         return draw_siege(draft, has_clients);
+    }
+    if kind == Some(STANDOFF.into()) {
+        standoff::draw(&mut draft);
+        return Ok(draft);
     }
     if kind == Some(LIFECYCLE.into()) {
         lifecycle::draw(&mut draft);
@@ -156,6 +167,9 @@ fn choose_kind(draft: &Draft) -> Option<Value> {
     }
     if is_free && draws::percent(&mut draft.stream("draw", "trial", 0), 12) {
         return Some(TRIAL.into());
+    }
+    if is_free && draws::percent(&mut draft.stream("draw", STANDOFF, 0), 12) {
+        return Some(STANDOFF.into());
     }
     match draft.stream("draw", "kind", 0).below(100) {
         0..30 => Some(LIFECYCLE.into()),

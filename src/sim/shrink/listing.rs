@@ -144,9 +144,7 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
     expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
     expect.retain(|key, _| LIMITS.iter().all(|&(limit, check)| limit != key || check == failure.check));
-    if failure.check != "cleanup" {
-        expect.remove("cleanup");
-    }
+    expect.retain(|key, _| !["cleanup", "endurance"].contains(&key) || key == failure.check);
     if let Some(holds) = expect.get_mut("holds").and_then(Value::as_array_mut) {
         holds.retain(|name| name.as_str() == Some(&failure.check));
     }

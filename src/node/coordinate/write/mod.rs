@@ -66,16 +66,6 @@ pub struct Writes {
     groups: Groups,
 }
 
-/// Returns whether this node has to coordinate a write itself even though it is not a replica of the key. This happens
-/// if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for
-/// non-members that are down, so writes held in a non-member's hints could be treated as deleted.
-pub fn is_stand_in_write(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
-    let mut replicas = route.placement.replicas(route.slot).iter();
-    consistency.sloppy
-        && replicas.all(|&node| !ctx.responds(node))
-        && route.placement.layout().member(ctx.me()).is_some()
-}
-
 impl Writes {
     /// Coordinates a write to a key that this node replicates.
     pub fn begin(

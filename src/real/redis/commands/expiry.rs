@@ -39,7 +39,8 @@ pub const TABLE: &[Spec] = &[
         Ok(show_time(args[0], |until| seconds(millis(until))))
     }),
     Spec::new("PEXPIRETIME", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], millis))),
-    Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some()))),
+    Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some())))
+        .but("Unless the key is strong, a concurrent `APPEND` or `SET KEEPTTL` on another node can undo it."),
     Spec::new("GETEX", -2, "write fast", ONE, getex).but(
         "Unless the key is strong, the new expiry time can apply to a concurrent `SET` on another node.",
     ),

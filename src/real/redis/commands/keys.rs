@@ -8,8 +8,9 @@ use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::time::WallTime;
 use crate::causal::types::view::Leaf;
-use crate::node::request::Command;
+use crate::node::request::{Command, Expiry};
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
 use crate::real::redis::change::change;
@@ -17,6 +18,7 @@ use crate::real::redis::commands::connection::check_database;
 use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, condition};
 use crate::real::redis::commands::{BOTH, owned, wrong_number};
 use crate::real::redis::condition::Condition;
+use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held, text_of};
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
@@ -27,6 +29,9 @@ use crate::real::redis::spec::{ALL, ONE, Spec, TWO};
 use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
+
+const BOTH_CHANGED: &str = "ERR both keys changed during the RENAME, so the old value was copied but \
+                            the source was kept; do not use the new key before RENAME has replied";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("DEL", -2, "write", ALL, delete).but(BOTH),
@@ -49,7 +54,8 @@ pub const TABLE: &[Spec] = &[
         .differs("Requires `REPLACE`; otherwise, the result would depend on whether the target exists."),
     Spec::new("RENAME", 3, "write", TWO, rename).but(
         "The value briefly exists under both keys, and an `EXPIRE` on another node can be lost. Concurrent \
-         renames of one key can each leave a copy; if the key is strong, only one gets `OK`.",
+         renames of one key can each leave a copy; if the key is strong, only one gets `OK`. A rename that loses \
+         to a delete also leaves its copy. If clients change both keys meanwhile, the command can fail and keep both.",
     ),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),
@@ -130,13 +136,15 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
     let (from, to) = (Bytes::new(args[0]), Bytes::new(args[1]));
     let touches = vec![Touch::write(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
+        let mut copied = None;
         for _ in 0..ATTEMPTS {
             let Held { content, context, until, .. } = node.read(&from).await?;
-            match content {
+            match (copied.replace((content.clone(), until)), content) {
                 // After the first attempt, another client has taken the key, and only that client may get `OK`.
-                Content::Nothing => return Err("ERR no such key".to_owned()),
+                (_, Content::Nothing) => return Err("ERR no such key".to_owned()),
                 _ if from == to => return Ok(Value::Simple("OK")),
-                _ => replace(&node, &to, content, until).await?,
+                (None, content) => replace(&node, &to, content, until).await?,
+                (Some(old), content) => update_copy(&node, &to, old, content, until).await?,
             }
             // The context limits the deletion to the versions that were read. Newer versions remain under the old key,
             // but a newer increment makes the deletion fail.
@@ -146,6 +154,42 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
         }
         Err(BUSY.to_owned())
     })))
+}
+
+/// Replaces the `old` copy that an earlier attempt at a `RENAME` has left under `key`, unless a client has changed or
+/// taken it. A second copy would undo that change, or deliver the value twice.
+async fn update_copy(
+    node: &Handle,
+    key: &Bytes,
+    (old, old_until): (Content, Option<WallTime>),
+    next: Content,
+    until: Option<WallTime>,
+) -> Result<(), String> {
+    let held = node.read(key).await?;
+    // If the copy may simply have expired, the source has to stay.
+    let is_delivered = old == next && old_until.is_none_or(|until| wall() < until);
+    let is_intact = without_counters(held.content) == without_counters(old);
+    let is_updated = match next {
+        _ if !is_intact => false,
+        Content::Text(value) => {
+            let (context, expiry) = (Some(held.context), until.map_or(Expiry::Never, Expiry::At));
+            node.write_if(key, Command::Put { value, context, expiry }).await?.is_some()
+        }
+        _ => return replace(node, key, next, until).await,
+    };
+    if is_updated || is_delivered { Ok(()) } else { Err(BOTH_CHANGED.to_owned()) }
+}
+
+/// Turns the counters of a hash into strings, as a copy does.
+fn without_counters(mut content: Content) -> Content {
+    if let Content::Map(fields) = &mut content {
+        for (_, leaf) in fields {
+            if let Some(text) = text_of(leaf) {
+                *leaf = Leaf::Register(text);
+            }
+        }
+    }
+    content
 }
 
 fn object(args: &[&[u8]]) -> Result<Action, String> {

@@ -9,6 +9,7 @@ use super::subject::Subject;
 use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
+use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::Remains;
@@ -94,7 +95,10 @@ pub fn set_back(Setback { key, before, after, was_removed }: &Setback, node: &Su
     let deed = if *was_removed {
         // Only the floor remembers a removed key, so the key must inherit it.
         let [floor, inherited] = [node.node.floor_of(key), after.floor()].map(Clock::of_floor);
-        let dot = dots.find(|&dot| floor.covers(dot) && !inherited.covers(dot))?;
+        // A transfer stores a page's tombstones as they are, and only then extends the floor to their slots.
+        let is_gained = node.node.placement().is_some_and(|it| it.gains(node.node.id(), slot_of(key)));
+        let is_kept = |dot| inherited.covers(dot) || is_gained && after.covers(dot);
+        let dot = dots.find(|&dot| floor.covers(dot) && !is_kept(dot))?;
         format!("stored the swept key {key:?} again, but without the floor that covers its write {dot}")
     } else {
         let dot = dots.find(|&dot| !after.covers(dot))?;

@@ -37,7 +37,7 @@ pub struct Replies {
 #[derive(Clone, Debug, Default, Hash)]
 struct Asker {
     requests: SortedQueue<OpId, Request>,
-    /// Whether the judge has examined a hint that this node has acknowledged since it started.
+    /// Whether this node has acknowledged or delivered a hint since it started.
     has_shown_hint: bool,
 }
 
@@ -58,6 +58,11 @@ impl Replies {
 
     pub fn started(&mut self, host: usize) {
         self.hosts[host] = Asker::default();
+    }
+
+    /// Notes a delivery, which may precede the hint's acknowledgement. An optional hint can then take its place.
+    pub fn delivered_hint(&mut self, host: usize) {
+        self.hosts[host].has_shown_hint = true;
     }
 
     /// Remembers `message` if it is a request. A reply names only its operation.
