@@ -144,8 +144,8 @@ fn rejected_commands_change_nothing(client: &mut Client) {
     check(client, &[("SELECT 0", "OK"), ("MGET strong:kept kept", "[1 2]")]);
     // The members need several requests, and only the first ones fit.
     let members: Vec<String> = (0..600).map(|number| format!("{number:0500}")).collect();
-    assert!(say(client, &format!("SADD d {}", members.join(" "))).starts_with("-UNKNOWN"));
-    check(client, &[("FLUSHALL", "OK")]);
+    assert!(say(client, &format!("SADD d {}", members.join(" "))).starts_with("-REJECTED"));
+    check(client, &[("EXISTS d", ":0"), ("FLUSHALL", "OK")]);
 }
 
 fn refusals_are_logged_once(node: &Node) {

@@ -29,6 +29,29 @@ fn status(client: &mut Client) -> serde_json::Value {
 }
 
 #[test]
+fn a_size_limit_does_not_stop_a_long_edit_halfway() {
+    let scratch = Scratch::new();
+    let [node] = started(&scratch, "limits.value_max = 2048");
+    let mut client = node.connect();
+    // Each run consists of a prefix for the field names, the number of fields and the length of their values.
+    let mut hset = |runs: &[(&str, usize, usize)]| {
+        let fields = runs.iter().flat_map(|&(prefix, count, len)| {
+            (0..count).flat_map(move |nth| [format!("{prefix}{nth}"), "x".repeat(len)])
+        });
+        let fields = Vec::from_iter(fields);
+        let words = Vec::from_iter(["HSET", "hash"].into_iter().chain(fields.iter().map(String::as_str)));
+        let reply = client.call(&words);
+        (Some(reply).filter(|it| !it.is_error()), client.call(&["HLEN", "hash"]))
+    };
+    let outcome = |added: Option<i64>, len| (added.map(Value::Integer), Value::Integer(len));
+    assert_eq!(hset(&[("a", 300, 1), ("b", 1, 2049)]), outcome(None, 0), "one value is too long");
+    assert_eq!(hset(&[("a", 600, 500)]), outcome(None, 0), "the new fields are too large");
+    assert_eq!(hset(&[("b", 300, 2000), ("b", 300, 700)]), outcome(Some(300), 300), "the last value counts");
+    assert_eq!(hset(&[("a", 256, 1), ("c", 100, 700)]), outcome(None, 300), "the old fields count too");
+    assert_eq!(hset(&[("a", 300, 600), ("b", 300, 1)]), outcome(Some(300), 600), "later fields make room");
+}
+
+#[test]
 fn keys_above_a_lowered_limit_can_still_shrink_and_expire() {
     let (scratch, large) = (Scratch::new(), "x".repeat(400_000));
     let [mut node] = started(&scratch, "limits.value_max = 1048576");

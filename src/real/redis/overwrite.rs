@@ -18,8 +18,12 @@ use crate::causal::types::view::Leaf;
 use crate::node::request::Rejection;
 use crate::real::redis::held::Content;
 
-/// The edits that create a value, by field and member.
-type Elements = BTreeMap<(Option<Bytes>, Option<Bytes>), Edit>;
+pub mod long_edit;
+
+/// The field and the member that identify an element.
+type ElementName = (Option<Bytes>, Option<Bytes>);
+/// The edits that create a value.
+type Elements = BTreeMap<ElementName, Edit>;
 
 #[derive(Debug)]
 pub struct Overwrite {
@@ -59,12 +63,15 @@ impl Overwrite {
     }
 }
 
+fn named(edit: Edit) -> (ElementName, Edit) {
+    let member = if let Update::Add(member) = &edit.update { Some(member.clone()) } else { None };
+    ((edit.field.clone(), member), edit)
+}
+
 fn elements(content: &Content) -> Elements {
     let mut all = Elements::new();
-    let mut add = |field: Option<&Bytes>, update: Update| {
-        let member = if let Update::Add(member) = &update { Some(member.clone()) } else { None };
-        all.insert((field.cloned(), member), Edit { field: field.cloned(), update });
-    };
+    let mut add =
+        |field: Option<&Bytes>, update: Update| all.extend([named(Edit { field: field.cloned(), update })]);
     match content {
         Content::Nothing | Content::Text(_) => {}
         Content::Set(members) => members.iter().for_each(|it| add(None, Update::Add(it.clone()))),

@@ -8,11 +8,14 @@ use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::limits::{EDITS_MAX, KEY_MAX};
 use crate::causal::types::edit::{Edit, Update};
-use crate::node::request::Command;
+use crate::node::request::{Command, Outcome};
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, request};
+use crate::real::redis::held::Content;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
+use crate::real::redis::overwrite::long_edit;
+use crate::real::redis::reply;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Shape;
 use crate::real::redis::task::Task;
@@ -60,19 +63,19 @@ fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];
     Action::Task(Task::new(Taker::Writes, touches, async move |node| {
-        let until = if edits.iter().any(Edit::adds) {
-            node.read(&key).await.ok().and_then(|held| held.until)
-        } else {
-            None
-        };
+        let held = if edits.iter().any(Edit::adds) { node.read(&key).await.ok() } else { None };
+        let (old, until) = held.map_or((Content::Nothing, None), |held| (held.content, held.until));
+        let requests = long_edit::split(&old, edits, node.server.node.value_max as usize)
+            .map_err(|why| reply::error(&Outcome::Rejected(why)))?;
+        drop(old);
         let mut sum = 0;
-        for some in edits.chunks(EDITS_MAX) {
-            sum += node.edit(&key, some.to_vec()).await?;
+        for edits in &requests {
+            sum += node.edit(&key, edits.clone()).await?;
         }
         // If the key has expired between two steps, it holds only the later ones, and it would never expire.
         if until.is_some_and(|until| until <= wall()) {
-            for some in edits.chunks(EDITS_MAX) {
-                node.edit(&key, some.to_vec()).await?;
+            for edits in requests {
+                node.edit(&key, edits).await?;
             }
         }
         Ok(if shape == Shape::Set { Value::Simple("OK") } else { Value::Integer(sum) })
