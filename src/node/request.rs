@@ -344,9 +344,9 @@ impl fmt::Display for Rejection {
                 f.write_str("this node has just resumed after a suspension; try again, or try another node")
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
-            Rejection::DiskFull => {
-                f.write_str("this node's disk is full; delete keys, free up space or add nodes")
-            }
+            Rejection::DiskFull => f.write_str(
+                "a disk is full (`kvnode cluster status` shows where); delete keys, free up space or add nodes",
+            ),
         }
     }
 }

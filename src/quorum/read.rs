@@ -7,6 +7,8 @@
 //! - A replica counts only after every node known to keep hints for it has responded or failed, because the hints may
 //!   contain writes that the replica is missing.
 //! - If too few replicas respond in time, a keeper that stands in for a missing replica counts in its place.
+//!
+//! A replica that has responded, but has no space to store the result, counts as its own stand-in.
 
 use alloc::vec::Vec;
 
@@ -27,6 +29,8 @@ pub struct ReadTally {
     silent: Mask,
     /// New replicas that keep hints, perhaps because they were stand-ins for this key.
     promoted: Mask,
+    /// Replicas that have responded but have no space for the result.
+    full: Mask,
     keepers: Vec<Keeper>,
 }
 
@@ -63,6 +67,7 @@ impl ReadTally {
             late: 0,
             silent: 0,
             promoted: 0,
+            full: 0,
             keepers: Vec::new(),
         }
     }
@@ -161,6 +166,12 @@ impl ReadTally {
         self.silent(replica);
     }
 
+    /// Lets a replica that has responded, but has no space for the result, stand in for itself. Another stand-in would
+    /// not store the result either, and a small or completely full cluster has none.
+    pub fn full(&mut self, replica: NodeId) {
+        self.full |= self.replicas.bit(replica);
+    }
+
     fn set_keeper(&mut self, node: NodeId, state: KeeperState) {
         if let Some(keeper) = self.keepers.iter_mut().find(|keeper| keeper.node == node)
             && keeper.state != KeeperState::Answered
@@ -205,7 +216,7 @@ impl ReadTally {
             .keepers
             .iter()
             .filter(|keeper| matches!(keeper.state, KeeperState::Asked | KeeperState::Answered));
-        let taken = standing.fold(0, |mask, keeper| mask | keeper.seat);
+        let taken = standing.fold(self.full, |mask, keeper| mask | keeper.seat);
         let absent = (self.failed | self.pending() & self.late) & !taken;
         let vacant = if self.replicas_suffice() { 0 } else { absent };
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & vacant != 0)
@@ -271,9 +282,10 @@ impl ReadTally {
     fn short(&self, replicas: Mask, states: &[KeeperState]) -> Option<Shortfall> {
         let seats = match self.replicas_suffice() {
             true => 0,
+            false if states.is_empty() => 0,
             false => {
                 let standing = self.keepers.iter().filter(|keeper| states.contains(&keeper.state));
-                standing.fold(0, |mask, keeper| mask | keeper.seat)
+                standing.fold(self.full, |mask, keeper| mask | keeper.seat)
             }
         };
         shortfall(&self.demands, |knob| if knob == Knob::R { replicas | seats } else { replicas })

@@ -51,6 +51,8 @@ struct StandIn {
 enum HintState {
     Asked,
     Stored,
+    /// The stand-in has not responded in time, but may still do so.
+    Late,
     Failed,
 }
 
@@ -167,9 +169,19 @@ impl WriteTally {
     /// already acknowledged the write.
     pub fn failed(&mut self, node: NodeId) {
         self.failed |= self.replicas.bit(node) & !self.held;
+        self.give_up(node, HintState::Failed);
+    }
+
+    /// Records that a stand-in has not responded in time. Another node may take its seat, but if there is none, the
+    /// write still has a chance.
+    pub fn late(&mut self, stand_in: NodeId) {
+        self.give_up(stand_in, HintState::Late);
+    }
+
+    fn give_up(&mut self, node: NodeId, state: HintState) {
         let asked = self.stand_ins.iter_mut().find(|asked| asked.node == node);
-        if let Some(asked) = asked.filter(|asked| asked.state == HintState::Asked) {
-            asked.state = HintState::Failed;
+        if let Some(asked) = asked.filter(|asked| matches!(asked.state, HintState::Asked | HintState::Late)) {
+            asked.state = state;
         }
     }
 
@@ -210,7 +222,7 @@ impl WriteTally {
     pub fn is_hopeless(&self) -> bool {
         let pending = self.replicas.all() & !self.failed;
         let (held, durable) = (self.held | pending, self.durable | pending);
-        let states = [HintState::Stored, HintState::Asked];
+        let states = [HintState::Stored, HintState::Asked, HintState::Late];
         self.short(held, durable, &states).is_some() || !self.is_known(held, durable, &states)
     }
 
@@ -236,7 +248,8 @@ impl WriteTally {
     /// Returns the replicas that need a stand-in: those that have not acknowledged the write and for which no hint is
     /// stored or pending.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
-        let standing = self.stand_ins.iter().filter(|asked| asked.state != HintState::Failed);
+        let standing =
+            self.stand_ins.iter().filter(|asked| matches!(asked.state, HintState::Asked | HintState::Stored));
         let taken = standing.fold(self.counted(self.held, self.durable), |mask, asked| mask | asked.seat);
         self.nodes(self.replicas.all() & !taken)
     }

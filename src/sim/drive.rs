@@ -5,7 +5,8 @@
 //! - [`heal`] periodically checks whether the cluster would recover if all faults ended; [`stuck`] explains why a
 //!   cluster does not recover.
 //! - [`service`] checks that a recovered cluster serves clients through every node, and [`cleanup`] that it frees the
-//!   space that it no longer needs. [`rest`] checks that its work ends and its warnings clear.
+//!   space that it no longer needs. [`rest`] checks that its work ends and its warnings clear. An [`epilogue`] checks
+//!   that the cluster and its keys survive further maintenance.
 //! - [`twin`] runs two worlds in lockstep to verify determinism; [`difference`] finds the first field in which they
 //!   differ.
 
@@ -13,6 +14,7 @@ pub mod casualty;
 pub mod cleanup;
 pub mod conclude;
 pub mod difference;
+pub mod epilogue;
 pub mod heal;
 pub mod narrate;
 pub mod operator;

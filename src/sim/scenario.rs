@@ -115,6 +115,8 @@ pub struct Scenario {
     pub rehearse: Ppm,
     /// Whether the world shows the judge each request, response and outcome.
     pub transcripts: bool,
+    /// The number of chores that follow the recovery, or zero if the run has no epilogue.
+    pub epilogue: u32,
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,

@@ -20,6 +20,7 @@ fn patches() -> Vec<(PathBuf, String)> {
         "tests/mutants/third-exam",
         "tests/mutants/fourth-exam",
         "tests/mutants/fifth-exam",
+        "tests/mutants/sixth-exam",
     ]
     .into_iter()
     .flat_map(entries)

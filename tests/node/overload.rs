@@ -136,3 +136,25 @@ fn an_outlook_mentions_only_the_kinds_of_operation_that_are_open() {
     let text = outlook.to_string();
     assert!(text.contains("; open reads: 2") && text.matches("; open ").count() == 1, "{text}");
 }
+
+#[test]
+fn the_only_replica_takes_a_write_if_its_client_can_wait_for_a_slow_disk() {
+    let mut table = Table::with(2, |config| config.n = 1);
+    let (replicas, others) = table.replicas("key");
+    table.slow_disks.insert(replicas[0]);
+    table.ask(others[0], put("key", "first"));
+    table.advance(Duration::from_secs(3));
+    let refused = table.put(others[0], "key", "hurried");
+    assert_eq!(refused, Some(Outcome::Rejected(Rejection::NO_COORDINATOR)));
+    let mut patient = put("key", "patient");
+    patient.options.timeout = Some(Duration::from_secs(20));
+    let tag = table.ask(others[0], patient);
+    table.advance(Duration::from_secs(1));
+    table.release_syncs(replicas[0], Ok(()));
+    table.advance(Duration::from_secs(1));
+    assert!(
+        matches!(table.replies.get(&tag), Some(Outcome::Written { .. })),
+        "{:?}",
+        table.replies.get(&tag)
+    );
+}

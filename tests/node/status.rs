@@ -587,6 +587,19 @@ fn the_status_and_a_plan_show_what_a_full_disk_prevents() {
     assert!(text.contains(&format!("strong writes fail in {slots} of")), "{text}");
 }
 
+#[test]
+fn removing_a_dead_leaver_again_names_the_way_out() {
+    let mut table = Table::new(4);
+    table.fill(20, "v");
+    table.cut.insert((4, 2));
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(Duration::from_secs(2));
+    table.crash(4);
+    let again = Ask::Order(vec![Change::Member(Order::Leave, "n4".into())]);
+    let error = answer(table.nodes[&1].look(), &again, table.now).expect_err("n4 has been removed already");
+    assert!(error.contains("already leaving") && error.contains("--force"), "{error}");
+}
+
 fn is_ready(table: &Table, node: u64) -> bool {
     let (look, status) = (table.nodes[&node].look(), table.nodes[&node].look().status());
     slots_served(look, status.node) > 0 && !is_refilling(look, &status)

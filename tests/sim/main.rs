@@ -6,6 +6,7 @@
 
 mod command;
 mod damage;
+mod epilogue;
 mod explain;
 mod faults;
 mod generator;

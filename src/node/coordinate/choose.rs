@@ -12,6 +12,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
 use crate::base::sorted::OrderBy;
+use crate::base::time::Duration;
 use crate::node::consistency::{Consistency, Durability};
 use crate::node::context::Context;
 use crate::node::coordinate::route::{Route, all_write_demands};
@@ -115,7 +116,9 @@ pub fn hand_back(
     replica: &Replica,
     ctx: &mut Context,
 ) -> Result<(), Rejection> {
-    let hangs = replica.sync_wait(ctx.now.mono) > ctx.config.consistency.timeout;
+    // If no other coordinator is left, a slow disk gets all the time that the client has allowed.
+    let allowed = if is_last_resort { consistency.timeout } else { Duration::ZERO };
+    let hangs = replica.sync_wait(ctx.now.mono) > allowed.max(ctx.config.consistency.timeout);
     if hangs && (!is_last_resort || consistency.dw == Durability::AsAcknowledged) {
         return Err(Rejection::NO_COORDINATOR);
     }

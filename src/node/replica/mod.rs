@@ -113,6 +113,10 @@ impl Replica {
         // its own pending work.
         let refused = op != NO_REPLY
             && (self.is_backlogged(from, ctx) || self.must_await_sweep(from, key, siblings, ctx));
+        if refused && self.queue.will_acknowledge(from, op) {
+            // The coordinator has resent a write that is waiting for the disk. A refusal would overtake its reply.
+            return;
+        }
         let merged = if refused { Err(StoreError::Overloaded) } else { self.merge(key, siblings, ctx) };
         match merged {
             Ok(Merged { position, changed, beside, .. }) if op != NO_REPLY => {
@@ -546,13 +550,14 @@ mod tests {
     fn a_peer_that_floods_the_node_is_refused_and_does_not_crowd_out_others() {
         let mut bench = Bench::new(3);
         bench.shared.config.limits.backlog_max = 1;
-        let (key, siblings) = (bench.key(true), written("value"));
+        let (key, siblings, next) = (bench.key(true), written("value"), OpId(OP.0 + 1));
         bench.act(|replica, ctx| {
-            for peer in [PEER, PEER, NodeId(3)] {
-                replica.on_store(peer, OP, &key, &siblings, false, ctx);
+            // The second write is a duplicate of the first, so it must not be refused.
+            for (peer, op) in [(PEER, OP), (PEER, OP), (PEER, next), (NodeId(3), OP)] {
+                replica.on_store(peer, op, &key, &siblings, false, ctx);
             }
         });
-        assert_eq!(bench.sent(), [(PEER, Message::Stored { op: OP, ack: None, beside: None })]);
+        assert_eq!(bench.sent(), [(PEER, Message::Stored { op: next, ack: None, beside: None })]);
         assert_eq!(bench.sync().len(), 2);
     }
 }

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::sorted::SortedMap;
 use crate::node::message::Message;
@@ -49,6 +49,13 @@ impl DurableQueue {
     /// with requests cannot crowd out the others.
     pub fn share(&self, node: NodeId) -> u32 {
         self.shares.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Returns whether the queue holds the acknowledgement of `node`'s write `op`.
+    pub fn will_acknowledge(&self, node: NodeId, op: OpId) -> bool {
+        let mut replies = self.waiting.iter().filter(|(_, pending)| pending.to == node);
+        replies
+            .any(|(_, pending)| matches!(pending.reply, Message::Stored { op: queued, .. } if queued == op))
     }
 
     pub fn len(&self) -> usize {

@@ -196,6 +196,7 @@ fn status(reply: &Value) -> String {
     }
     out += &doubts(members);
     out += &full_disks(members);
+    out += &blocked_joins(members).unwrap_or_default();
     out += &hung_disk(reply);
     out += &damage(reply);
     out += &sweep(reply);
@@ -293,7 +294,8 @@ fn strong_votes(reply: &Value) -> String {
         format!("{nodes} cannot vote on strong keys until every layout in force lists their new or restored disks\n")
     });
     let full = reply["slots_majority_full"].as_u64().filter(|&slots| slots > 0).map(|slots| {
-        format!("WARNING: strong writes fail in {slots} of 16384 slots, because too few replicas have disk space\n")
+        format!("WARNING: strong writes fail in {slots} of 16384 slots, because too few replicas have disk space;\n\
+             reads of strong keys can fail too\n")
     });
     slots.into_iter().chain(full).chain(nodes).collect()
 }
@@ -345,6 +347,22 @@ fn full_disks(members: &[Value]) -> String {
         (false, "free up space, or stop any node that has finished leaving"),
     ];
     advice.into_iter().filter_map(warning).collect()
+}
+
+/// Describes the nodes that may be unable to join, because too few members have room for the next layout.
+fn blocked_joins(nodes: &[Value]) -> Option<String> {
+    let (others, members): (Vec<_>, Vec<_>) = nodes.iter().partition(|it| it["slots"].is_null());
+    let full = members.iter().filter(|it| it["disk_percent"] == 100).count();
+    let is_waiting = |it: &&Value| {
+        it["state"] == "up" && it["join"] == "auto" && it["old_data"] != true && it["awaited"] != true
+    };
+    let waiting = spaced(&others.into_iter().filter(is_waiting).map(|it| it["node"].clone()).collect())?;
+    (full > 0 && 2 * full >= members.len()).then(|| {
+        format!(
+            "WARNING: {waiting} cannot join until most members can store the new layout: if this lasts, free up a \
+             little\nspace on the full disks by other means than deleting keys\n"
+        )
+    })
 }
 
 /// Describes this node's damaged tables. Gossip shows another node's damage only as a transfer that does not advance.
@@ -583,6 +601,19 @@ mod tests {
         {
             assert!(status(&troubled).contains(part), "{part}");
         }
+    }
+
+    #[test]
+    fn the_status_explains_a_join_that_waits_for_full_disks() {
+        let advice = |disks: [u8; 3]| {
+            let members =
+                disks.map(|disk| serde_json::json!({ "state": "up", "slots": 9, "disk_percent": disk }));
+            let newcomer =
+                serde_json::json!({ "node": "n4", "state": "up", "join": "auto", "disk_percent": 1 });
+            let nodes = Vec::from_iter(members.into_iter().chain([newcomer]));
+            status(&serde_json::json!({ "layout": 2, "members": nodes })).contains("n4 cannot join")
+        };
+        assert_eq!([[100, 100, 50], [100, 50, 50]].map(advice), [true, false]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::show;
 use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::sim::drive::conclude::is_undamaged;
+use crate::sim::drive::epilogue::{self, Epilogue};
 use crate::sim::drive::heal::{ASK_EVERY, has_recovered};
 use crate::sim::drive::run::{self, Ended, TELL_EVERY};
 use crate::sim::drive::simulation::Simulation;
@@ -39,6 +40,8 @@ pub enum Edit {
     Reseed(u64),
     /// Stops the clients and ends all faults, as in a healed copy.
     Calm,
+    /// Continues a run that has ended with its [`Epilogue`].
+    Epilogue,
     /// Makes a node lose power and restart.
     Reboot(usize),
     /// Injects the faults that the user specified in `typed`.
@@ -50,13 +53,14 @@ pub enum Edit {
 struct Snapshot {
     simulation: Simulation,
     history: Bookmark,
+    epilogue: Option<Epilogue>,
 }
 
 impl Snapshot {
-    fn of(simulation: &Simulation) -> Snapshot {
+    fn of(simulation: &Simulation, epilogue: Option<&Epilogue>) -> Snapshot {
         let mut simulation = simulation.clone();
         let history = simulation.world.drop_history();
-        Snapshot { simulation, history }
+        Snapshot { simulation, history, epilogue: epilogue.cloned() }
     }
 
     fn world(&self) -> &World {
@@ -70,7 +74,11 @@ pub struct Interrupted;
 pub struct Session {
     /// Set by a signal handler to abandon the current command before its next event.
     pub interrupt: Arc<AtomicBool>,
+    /// The scenario as it was before any change.
+    scenario: Arc<Scenario>,
     now: Simulation,
+    /// The epilogue, if it has begun.
+    epilogue: Option<Epilogue>,
     /// A description of the last event.
     last: Option<String>,
     copies: SortedMap<u64, Snapshot>,
@@ -85,11 +93,13 @@ pub struct Session {
 
 impl Session {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Session {
-        let now = begin(scenario, seed);
-        let copies = SortedMap::from([(0, Snapshot::of(&now))]);
+        let now = begin(scenario.clone(), seed);
+        let copies = SortedMap::from([(0, Snapshot::of(&now, None))]);
         Session {
             interrupt: Arc::default(),
+            scenario,
             now,
+            epilogue: None,
             last: None,
             copies,
             copy_every: COPY_EVERY,
@@ -118,6 +128,9 @@ impl Session {
 
     /// Returns whether the run has ended, either because the cluster has recovered or because time has run out.
     pub fn is_over(&self) -> bool {
+        if let Some(epilogue) = &self.epilogue {
+            return epilogue.is_over();
+        }
         let (world, plan) = (self.world(), self.world().scenario());
         let calm = Instant::ZERO + plan.duration;
         let Some(next) = world.next_at() else { return true };
@@ -138,22 +151,29 @@ impl Session {
         if self.interrupt.swap(false, Ordering::Relaxed) {
             resume_unwind(Box::new(Interrupted));
         }
-        if self.is_over() || self.now.step().is_none() {
+        if self.is_over() {
             return false;
         }
+        match &mut self.epilogue {
+            Some(epilogue) => epilogue.step(&mut self.now),
+            None => drop(self.now.step()),
+        }
         let events = self.events();
-        self.edits
-            .iter()
-            .filter(|(at, _)| *at == events)
-            .for_each(|(_, edit)| apply(&mut self.now.world, edit));
+        for (_, edit) in self.edits.iter().filter(|(at, _)| *at == events) {
+            self.epilogue = self.epilogue.take().or(enact(&mut self.now, edit));
+        }
         if events.is_multiple_of(self.copy_every) && !self.copies.contains_key(&events) {
-            self.copies.insert(events, Snapshot::of(&self.now));
+            self.copies.insert(events, self.snapshot());
             if self.copies.len() > COPIES_MAX {
                 self.copy_every *= 2;
                 self.copies.retain(|at, _| at.is_multiple_of(self.copy_every));
             }
         }
         true
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot::of(&self.now, self.epilogue.as_ref())
     }
 
     /// Moves to just after `event`, or to the end of the run if that comes first.
@@ -164,7 +184,7 @@ impl Session {
         }
         while self.events() < before && self.step() {
             if self.events() + NEARBY == before {
-                self.nearby = Some(Snapshot::of(&self.now));
+                self.nearby = Some(self.snapshot());
             }
         }
         self.last = None;
@@ -206,7 +226,8 @@ impl Session {
         let copy = self.copies.range(..=event).next_back().expect("the initial snapshot is always kept");
         let nearby =
             self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world().events()));
-        let Snapshot { simulation, history } = nearby.unwrap_or(copy.1);
+        let Snapshot { simulation, history, epilogue } = nearby.unwrap_or(copy.1);
+        self.epilogue.clone_from(epilogue);
         let later = mem::replace(&mut self.now, simulation.clone());
         self.now.world.restore_history(history, later.world);
     }
@@ -230,8 +251,7 @@ impl Session {
                 apply(world, edit);
             }
         };
-        let world = self.world();
-        run::run_told(Arc::new(world.scenario().clone()), world.seed(), false, &mut |_| {}, &mut tell)
+        run::run_told(self.scenario.clone(), self.world().seed(), false, &mut |_| {}, &mut tell)
     }
 
     /// Returns the reason why `edit` would have no effect at the current moment, if there is one.
@@ -240,6 +260,15 @@ impl Session {
         let is_ordered = |(at, edit): &(u64, Edit)| *at <= self.events() && matches!(edit, Edit::Calm);
         let is_calm = self.world().is_calm() || self.edits.iter().any(is_ordered);
         match *edit {
+            _ if self.epilogue.is_some() => Some("an epilogue cannot be changed: go back to the run first"),
+            Edit::Epilogue if !self.is_over() => Some("the run has not ended: use `goto end` first"),
+            Edit::Epilogue if self.scenario.epilogue == 0 => {
+                Some("this run has no epilogue: set `run.epilogue` in its scenario")
+            }
+            Edit::Epilogue if !epilogue::applies(self.world()) => {
+                Some("a run with more than 16 nodes, a casualty or a damaged disk has no epilogue")
+            }
+            Edit::Epilogue => None,
             _ if self.is_over() => Some("the run has ended, so nothing is left to change: go back first"),
             Edit::Faults { .. } if is_calm => {
                 Some("no fault starts in the calm phase: go back first, or use `reboot`")
@@ -254,13 +283,13 @@ impl Session {
     /// numbers lose their meaning.
     pub fn edit(&mut self, edit: Edit) -> Vec<(u64, Edit)> {
         let events = self.events();
-        apply(&mut self.now.world, &edit);
+        self.epilogue = enact(&mut self.now, &edit);
         let discarded = self.edits.split_off(self.edits.partition_point(|(at, _)| *at <= events));
         self.edits.push((events, edit));
         self.copies.retain(|at, _| *at < events);
         self.nearby = None;
         if events == 0 {
-            self.copies.insert(0, Snapshot::of(&self.now));
+            self.copies.insert(0, self.snapshot());
         }
         discarded
     }
@@ -272,10 +301,9 @@ impl Session {
         self.copies.retain(|copy, _| *copy < at);
         self.nearby = None;
         if at == 0 {
-            let world = self.world();
-            self.now = begin(Arc::new(world.scenario().clone()), world.seed());
+            (self.now, self.epilogue) = (begin(self.scenario.clone(), self.world().seed()), None);
             self.edits.iter().for_each(|(_, edit)| apply(&mut self.now.world, edit));
-            self.copies.insert(0, Snapshot::of(&self.now));
+            self.copies.insert(0, self.snapshot());
         }
         self.rewind(at);
         self.go_to(at);
@@ -291,11 +319,19 @@ fn begin(scenario: Arc<Scenario>, seed: u64) -> Simulation {
     simulation
 }
 
+/// Applies an edit, and returns the epilogue if the edit begins one.
+fn enact(simulation: &mut Simulation, edit: &Edit) -> Option<Epilogue> {
+    apply(&mut simulation.world, edit);
+    matches!(edit, Edit::Epilogue).then(|| Epilogue::begin(simulation))
+}
+
 fn apply(world: &mut World, edit: &Edit) {
     match edit {
         Edit::Next(change) => world.change_next(*change),
         Edit::Reseed(salt) => world.reseed(*salt),
         Edit::Calm => world.calm_next(),
+        // A complete run performs its epilogue in a copy anyway.
+        Edit::Epilogue => {}
         Edit::Reboot(node) => world.reboot_next(*node),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
@@ -351,7 +387,7 @@ mod tests {
             assert!(session.step());
         }
         let (events, there) = (session.events(), session.simulation().state_hash());
-        session.copies.insert(events, Snapshot::of(&session.now));
+        session.copies.insert(events, session.snapshot());
         session.go_to(events + 500);
         session.rewind(events);
         assert_eq!((session.events(), session.simulation().state_hash()), (events, there));

@@ -120,7 +120,11 @@ pub fn obstacle(world: &World) -> Option<Finding> {
 
 /// Returns whether a violation counts. After a casualty, only those within a single node do.
 pub fn counts(violation: &Finding, world: &World) -> bool {
-    !world.has_casualties() || ["invariant", "halted", "not-started", "wrong-trees"].contains(&violation.kind)
+    !world.has_casualties() || is_within_a_node(violation)
+}
+
+pub fn is_within_a_node(violation: &Finding) -> bool {
+    ["invariant", "halted", "not-started", "wrong-trees"].contains(&violation.kind)
 }
 
 pub fn check(world: &World) -> Check {

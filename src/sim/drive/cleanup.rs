@@ -28,7 +28,7 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
     let keys: Vec<Bytes> = keys.collect::<SortedSet<_>>().into_iter().cloned().collect();
     let (mut waited, mut findings) = (Duration::ZERO, Findings::default());
     loop {
-        let first = first_leftover(simulation, &keys, within);
+        let first = first_leftover(&simulation.world, &keys, within);
         if first.is_none() || waited >= within {
             first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
             return findings.conclude(
@@ -41,11 +41,8 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
     }
 }
 
-fn first_leftover(
-    Simulation { world, .. }: &Simulation,
-    keys: &[Bytes],
-    within: Duration,
-) -> Option<Finding> {
+/// Returns the first thing that a member should remove from `keys` if it has `within` to do so.
+pub fn first_leftover(world: &World, keys: &[Bytes], within: Duration) -> Option<Finding> {
     let scenario = world.scenario();
     // A node keeps a tombstone until its stamp is in the past, which takes as long as the clocks differ.
     let has_good_clocks = scenario.clock_error().is_some_and(|error| error < within.divided(8));

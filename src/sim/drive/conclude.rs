@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use crate::sim::drive::heal::Unhealed;
 use crate::sim::drive::simulation::Simulation;
-use crate::sim::drive::{casualty, stuck};
+use crate::sim::drive::{casualty, epilogue, stuck};
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, failed, texts};
@@ -78,7 +78,9 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     );
     if let Stop::Recovered(of_copies) = stop {
         checks.push(check::indexes::check(world.hosts()));
-        recovery.extend(of_copies.iter().cloned());
+        for check in of_copies {
+            if epilogue::is_unsafe(check) { &mut checks } else { &mut recovery }.push(check.clone());
+        }
     }
     let (unmeasured, checked): (Vec<Check>, Vec<Check>) = checks.iter().cloned().partition(is_unmeasured);
     let broken = failed(&checked);
@@ -129,6 +131,7 @@ fn after_casualty(
     let failure = match stop {
         _ if !nodes.ok => Verdict::Safety,
         Stop::Budget => Verdict::Budget,
+        Stop::Recovered(of_copies) if of_copies.iter().any(epilogue::is_unsafe) => Verdict::Safety,
         _ => Verdict::Liveness,
     };
     let mut checks = std::vec![nodes, casualty::check(world), judge.spending().check(world)];

@@ -38,6 +38,7 @@ pub fn describe(world: &World, event: &Event) -> String {
         | Event::Reboot { .. } => {
             format!("{kind} n{}", whom + 1)
         }
+        Event::Maintain { work, .. } => format!("{kind} n{} {}", whom + 1, work.told()),
         Event::Synced { sync, .. } => format!("{kind} n{} sync {sync}", whom + 1),
         Event::Slice { job, .. } => format!("{kind} n{} {job:?}", whom + 1),
         Event::Issue { .. } | Event::Impatience { .. } => format!("{kind} client {whom}"),

@@ -17,7 +17,7 @@ use crate::sim::drive::conclude::{Conclusion, Stop, conclude, cut_short, is_unda
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
-use crate::sim::drive::{casualty, cleanup, rest, service};
+use crate::sim::drive::{casualty, cleanup, epilogue, rest, service};
 use crate::sim::judge::Judge;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::scenario::Scenario;
@@ -46,6 +46,11 @@ impl Ended {
     /// Returns whether the run ended because a healed copy of its final state failed a check.
     pub fn failed_in_copy(&self) -> bool {
         self.checks.iter().any(|check| check.name == "heal" && !check.ok)
+    }
+
+    /// Returns whether the first check that failed is the [epilogue], which continues a copy of the final state.
+    pub fn failed_in_epilogue(&self) -> bool {
+        self.checks.iter().find(|check| !check.ok).is_some_and(|check| check.name == epilogue::NAME)
     }
 }
 
@@ -215,6 +220,7 @@ impl<'a> Driver<'a> {
             simulation.world.scenario().expect.cleanup.map(|within| cleanup::check(simulation, within)),
         );
         checks.extend(rest::check(simulation));
+        checks.extend(epilogue::check(simulation));
         checks
     }
 

@@ -108,7 +108,7 @@ fn serve(simulation: &mut Simulation) -> Check {
 
 /// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key space is
 /// so large that nearly every write creates a new key.
-fn plan(nodes: &[usize], start: Instant) -> ClientPlan {
+pub fn plan(nodes: &[usize], start: Instant) -> ClientPlan {
     ClientPlan {
         count: nodes.len() as u32,
         keys: 1 << 40,

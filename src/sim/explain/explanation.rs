@@ -74,8 +74,10 @@ impl<'a> Explanation<'a> {
         let (Recorder { mut rows, causes, .. }, copy) = match outage {
             Some(Outage { after, commands, recorder }) => (recorder, Some((after, commands))),
             None => {
-                let healed = ended.failed_in_copy().then(|| (ended.world.events(), ["calm".into()].into()));
-                (trial.record(key.clone(), None).1, healed)
+                let healed = ended.failed_in_copy().then_some("calm");
+                let command = healed.or(ended.failed_in_epilogue().then_some("epilogue"));
+                let copy = command.map(|command| (ended.world.events(), [command.into()].into()));
+                (trial.record(key.clone(), None).1, copy)
             }
         };
         let last = copy.as_ref().map_or(ended.world.events(), |(after, _)| *after);

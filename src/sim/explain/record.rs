@@ -495,6 +495,7 @@ fn inside(world: &World, event: &Event, number: u64, at: Instant) -> Option<Row>
             let logs = files::logs(&world.hosts()[*node as usize]);
             Some(row(*node, Kind::Fault, &format!("the power fails ({logs})")))
         }
+        Event::Maintain { node, work } => Some(row(*node, Kind::Fault, &format!("the node {}", work.told()))),
         Event::Start { node } | Event::Supervise { node, .. } => {
             Some(row(*node, Kind::Change, "the node starts"))
         }

@@ -8,6 +8,7 @@ use super::record::Recorder;
 use super::words;
 use crate::base::bytes::Bytes;
 use crate::node::wire;
+use crate::sim::drive::epilogue::Epilogue;
 use crate::sim::drive::heal;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::drive::simulation::Simulation;
@@ -57,7 +58,7 @@ impl Trial {
     }
 
     /// Reruns the simulation with at most one event changed and records the result. If the failure occurs in a healed
-    /// copy, the copy's events are recorded after those of the run.
+    /// copy or an epilogue, the copy's events are recorded after those of the run.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {
@@ -67,9 +68,11 @@ impl Trial {
                 recorder.note(world);
             }
         });
+        let last = || Simulation { world: ended.world.clone(), judge: ended.judge.clone() };
         if ended.failed_in_copy() {
-            let last = Simulation { world: ended.world.clone(), judge: ended.judge.clone() };
-            heal::retell(&last, &mut |world| recorder.note(world));
+            heal::retell(&last(), &mut |world| recorder.note(world));
+        } else if ended.failed_in_epilogue() {
+            last().with_copy(|copy| Epilogue::begin(copy).finish(copy, &mut |world| recorder.note(world)));
         } else {
             recorder.note(&ended.world);
         }

@@ -211,6 +211,7 @@ pub fn node(world: &World, event: &Event) -> Option<usize> {
         | Event::Synced { node, .. }
         | Event::Slice { node, .. }
         | Event::Reboot { node }
+        | Event::Maintain { node, .. }
         | Event::Supervise { node, .. } => Some(node as usize),
         Event::Request { client, .. } => {
             let operation = world.history().iter().rev().find(|operation| operation.client == client)?;

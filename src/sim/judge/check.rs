@@ -121,7 +121,7 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
     let quorums = Quorums::of_clients(scenario);
     let mut checks = of_replies(cluster, history, quorums, ghost);
     let periods = ghost.steady.all();
-    checks.push(levels::check(scenario, history, periods));
+    checks.push(levels::check(scenario, history, periods, was_short));
     // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
     // relies on such a replica may leave an older version in place, so the next two checks ignore the write.
     let is_blind = |write: &Operation| !ghost.is_quiet() && ghost.overlaps_blind_ack(write);

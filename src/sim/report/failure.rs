@@ -172,6 +172,9 @@ impl Moment {
                 let at = seen.unwrap_or(ended.heals.judged);
                 (format!("{} {copy}", exact(at)), format!("'{events}; calm; {}ns'", at.0))
             }
+            Some(at) if ended.failed_in_epilogue() => {
+                (format!("{} in the epilogue", exact(at)), format!("'end; epilogue; {}ns'", at.0))
+            }
             Some(at) if at > end => {
                 (format!("{} in a copy that continued after {}", exact(at), story::exact(end)), "end".into())
             }

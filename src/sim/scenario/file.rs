@@ -117,6 +117,7 @@ pub(super) struct Run {
     pub list_every: Option<As<Duration>>,
     pub rehearse: Option<As<Ppm>>,
     pub transcripts: Option<bool>,
+    pub epilogue: Option<u32>,
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,

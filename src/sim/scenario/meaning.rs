@@ -66,6 +66,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         list_every: file.run.list_every.map(|every| every.0).filter(|&every| every > Duration::ZERO),
         rehearse: file.run.rehearse.map_or(Ppm::NEVER, |share| share.0),
         transcripts: file.run.transcripts.unwrap_or(false),
+        epilogue: file.run.epilogue.unwrap_or(0),
         network: network(&file.network)?,
         addressing: file.cluster.addresses,
         random_ids: file.cluster.random_ids,

@@ -141,6 +141,9 @@ fn plan(text: &str, ended: &Ended, failure: &Failure) -> Plan {
 /// operations fail, because either may be true of the smallest failing run.
 fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
+    if let Some(run) = plan.table.get_mut("run").and_then(Value::as_table_mut) {
+        run.retain(|key, _| key != "epilogue" || ["epilogue", "panic"].contains(&failure.check.as_str()));
+    }
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
     expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
     expect.retain(|key, _| LIMITS.iter().all(|&(limit, check)| limit != key || check == failure.check));

@@ -58,6 +58,32 @@ pub enum Event {
     /// A running node loses power and restarts at once. This event is scheduled only to debug a run or explain a
     /// failure.
     Reboot { node: u32 },
+    /// An operator stops a node of a recovered cluster, works on its machine, and starts it again.
+    Maintain { node: u32, work: Maintenance },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Maintenance {
+    Restart,
+    PowerCut,
+    /// The disk reverts to its last snapshot.
+    Restore,
+    Wipe,
+    /// The node is replaced with one that has an empty disk and a new identity.
+    Replace,
+}
+
+impl Maintenance {
+    /// Returns the rest of a sentence that begins with the node's name.
+    pub fn told(self) -> &'static str {
+        match self {
+            Maintenance::Restart => "restarts",
+            Maintenance::PowerCut => "loses power",
+            Maintenance::Restore => "reverts to a snapshot",
+            Maintenance::Wipe => "loses its disk",
+            Maintenance::Replace => "is replaced",
+        }
+    }
 }
 
 impl Event {
@@ -86,6 +112,7 @@ impl Event {
             Event::List => ("list", 0),
             Event::Calm => ("calm", 0),
             Event::Reboot { node } => ("reboot", node.into()),
+            Event::Maintain { node, .. } => ("maintain", node.into()),
         }
     }
 
@@ -111,6 +138,7 @@ impl Event {
             Event::List => (22, 0),
             Event::Calm => (13, 0),
             Event::Reboot { .. } => (21, 0),
+            Event::Maintain { work, .. } => (23, *work as u64),
             Event::Strike { .. } => (14, 0),
             Event::Order { .. } => (20, 0),
             Event::Garbled { from, sum, .. } => (15, *sum ^ u64::from(*from)),

@@ -8,6 +8,7 @@
 //! | `processes` | crashes, stops, restarts |
 //! | `disks` | faults that change, replace or swap the contents of disks |
 //! | `faults` | the start and end of every fault, and the calm phase |
+//! | `maintenance` | restarts and new disks in a recovered cluster |
 //! | `stale` | frames from superseded processes, which must have no effect |
 //! | `watch` | observations of replies and messages, for the judge |
 
@@ -16,6 +17,7 @@ mod disks;
 mod faults;
 mod frames;
 mod hosts;
+mod maintenance;
 mod processes;
 mod stale;
 mod watch;
@@ -85,6 +87,7 @@ impl World {
             Event::Heal { index } => self.heal(index),
             Event::Calm => self.begin_calm(),
             Event::Reboot { node } => self.reboot(node as usize),
+            Event::Maintain { node, work } => self.maintain(node as usize, work),
         }
     }
 }

@@ -125,6 +125,8 @@ pub struct Host {
     /// The final state of a node that has shut down cleanly and has not been restarted.
     pub closed: Option<Core>,
     pub disk: SimDisk,
+    /// An earlier state of the disk, which maintenance may restore.
+    snapshot: Option<SimDisk>,
     pub clock: Clock,
     /// The number of times the node has started. Events from an earlier boot have no effect.
     pub boot: u32,
@@ -215,6 +217,23 @@ impl Host {
         self.config.capacity = capacity.unwrap_or(self.config.capacity);
     }
 
+    /// Removes any limit on the size of the disk.
+    pub fn enlarge_disk(&mut self) {
+        self.plan.bytes = None;
+        self.disk.set_capacity(None);
+    }
+
+    /// Records what the disk would hold if the power failed now.
+    pub fn take_snapshot(&mut self) {
+        self.snapshot = Some(self.without_power(self.disk.clone()));
+    }
+
+    pub fn restore_snapshot(&mut self) {
+        if let Some(snapshot) = self.snapshot.take() {
+            self.disk = self.disk.replaced_by(snapshot);
+        }
+    }
+
     pub fn new(
         config: Config,
         plan: DiskPlan,
@@ -229,6 +248,7 @@ impl Host {
             sender: None,
             closed: None,
             disk: SimDisk::new(),
+            snapshot: None,
             clock: Clock::draw(clocks, seed, number),
             boot: 0,
             busy_until: Instant::ZERO,

@@ -334,6 +334,9 @@ impl Reads {
         let Some(read) = self.open.get_mut(&op) else { return };
         let Some(goal) = &mut read.goal else { return };
         if ack.is_none() && read.consistency.sloppy && !read.replied && goal.unstored().any(|it| it == node) {
+            if !ctx.view.standing(node).load.has_space() {
+                read.tally.full(node);
+            }
             read.tally.stalled(node);
             read.tally.failed(node);
             ask_stand_ins(read, op, ctx);

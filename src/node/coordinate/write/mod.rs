@@ -744,7 +744,11 @@ fn hint(target: NodeId, op: OpId, write: &WriteOp) -> Message {
 fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     for (node, target) in write.tally.missing_stand_ins().collect::<Vec<_>>() {
         ctx.note_absent(node, write.started);
-        write.tally.failed(node);
+        if ctx.may_respond(node) {
+            write.tally.late(node);
+        } else {
+            write.tally.failed(node);
+        }
         // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
         ctx.resend(node, hint(target, op, write));
     }

@@ -21,8 +21,9 @@ use crate::sim::judge::steady::{Period, period_of};
 use crate::sim::scenario::{Asked, Scenario};
 use crate::sim::world::operation::{End, Operation};
 
-/// Checks every acknowledged write and every successful read issued by the scenario's clients.
-pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> Check {
+/// Checks every acknowledged write and every successful read issued by the scenario's clients. `was_short` says whether
+/// any node has lacked disk space.
+pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period], was_short: bool) -> Check {
     let mut findings = Findings::default();
     // Levels such as `quorum` and `all` depend on the actual number of replicas, which can be less than N.
     let fewest = scenario.fewest_replicas();
@@ -31,7 +32,7 @@ pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> 
     // Consistency levels have no effect on registers.
     for operation in history.iter().filter(|operation| !operation.is_strong) {
         let n = period_of(periods, operation).map_or(fewest, |period| period.n);
-        let asked = by_n.entry(n).or_insert_with(|| asked_by_clients(scenario, n));
+        let asked = by_n.entry(n).or_insert_with(|| asked_by_clients(scenario, n, was_short));
         let Some(asked) = asked.get(operation.client as usize) else { continue };
         match operation.result {
             End::Written { .. } => writes += 1,
@@ -46,7 +47,7 @@ pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> 
 }
 
 /// Returns the levels that each client requests, assuming that every key has `n` replicas.
-fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
+fn asked_by_clients(scenario: &Scenario, n: u8, was_short: bool) -> Vec<Asked> {
     let config = Config { n, ..scenario.nodes[0].clone() };
     // Clients are numbered group by group.
     let groups = scenario.clients.iter().map(|plan| {
@@ -57,7 +58,7 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
         let options = Options { zones, ..plan.options.clone() };
         let asked = Asked::of(&options, &config);
         if !scenario.changes_layout() {
-            return (plan.count, Asked { sources: sources(scenario, &options, &config), ..asked });
+            return (plan.count, Asked { sources: sources(scenario, &options, &config, was_short), ..asked });
         }
         // During a layout change, one of the layouts may also have no replica in the client's zone. A local quorum then
         // requires nothing under that layout, so this check applies local quorums only to the required number of
@@ -69,15 +70,15 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
 }
 
 /// Returns the number of replicas that must have a read's result in a cluster whose layout never changes.
-fn sources(scenario: &Scenario, options: &Options, config: &Config) -> u8 {
+fn sources(scenario: &Scenario, options: &Options, config: &Config, was_short: bool) -> u8 {
     let all = options.resolve(&config.consistency);
     let has_one_zone = scenario.nodes.iter().all(|node| node.site.zone == config.site.zone);
     let plain = |level| match level {
         Level::LocalQuorum | Level::EachQuorum if has_one_zone => Some(Level::Quorum),
         level => Some(level),
     };
-    // If every node is a replica, no node can stand in.
-    let sloppy = Some(all.sloppy && scenario.nodes.len() > usize::from(config.n));
+    // If every node is a replica, only a replica without disk space can stand in, namely for itself.
+    let sloppy = Some(all.sloppy && (was_short || scenario.nodes.len() > usize::from(config.n)));
     Asked::of(&Options { r: plain(all.r), pr: plain(all.pr), sloppy, ..options.clone() }, config).sources
 }
 
@@ -142,7 +143,7 @@ mod tests {
         if let End::Written { acks, durable, hints, .. } = &mut write.result {
             (*acks, *durable, *hints) = said;
         }
-        check(&Scenario::read(&text, "levels").expect("a valid scenario"), &sample.history, &[])
+        check(&Scenario::read(&text, "levels").expect("a valid scenario"), &sample.history, &[], false)
     }
 
     #[test]
@@ -183,7 +184,7 @@ mod tests {
             if let End::Found { sources, .. } = &mut read.result {
                 sources.replicas = replicas;
             }
-            assert_eq!(check(&scenario, &[read], &[]).ok, is_ok, "{is_written} {replicas}");
+            assert_eq!(check(&scenario, &[read], &[], false).ok, is_ok, "{is_written} {replicas}");
         }
     }
 
@@ -204,7 +205,7 @@ mod tests {
                 if let End::Found { sources, .. } = &mut sample.history[0].result {
                     sources.replicas = count;
                 }
-                check(&scenario, &sample.history, &[]).ok
+                check(&scenario, &sample.history, &[], false).ok
             };
             assert!(checked(least) && !checked(least - 1), "{clients}");
         }

@@ -82,6 +82,11 @@ impl<'a> Health<'a> {
         host_of(node) == Some(*host)
     }
 
+    /// Returns whether full disks are the only faults, so that every node is running.
+    pub fn has_only_full_disks(&self) -> bool {
+        self.faults.iter().all(|it| matches!(it, Action::Disk { what: DiskFault::Full { .. }, .. }))
+    }
+
     /// Returns the groups of mutually connected nodes that include `node`.
     pub fn groups(&self, node: NodeId) -> Vec<Vec<NodeId>> {
         let mut groups = Vec::from_iter(self.connects(node, node).then(|| std::vec![node]));

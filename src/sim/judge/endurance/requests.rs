@@ -16,10 +16,6 @@ pub fn servers(operation: &Operation, health: &Health) -> Option<Vec<NodeId>> {
     let world = health.world;
     let host = &world.hosts()[operation.node as usize - 1];
     let entry = host.node.as_ref().filter(|it| it.is_member())?;
-    // A node with a full disk must still get a majority of the replicas to serve its clients.
-    let is_full = health.is_merely_full(host.id());
-    let anchor = if is_full { health.members().next()? } else { entry };
-    let placement = anchor.placement()?;
     let plan = world
         .scenario()
         .clients
@@ -32,18 +28,39 @@ pub fn servers(operation: &Operation, health: &Health) -> Option<Vec<NodeId>> {
     if asked != usual || operation.context.is_some() && !operation.is_write() {
         return None;
     }
+    let is_available = asked.sloppy == Some(true) && !operation.is_strong;
+    if is_available
+        && !operation.is_write()
+        && let Some(replicas) = readable_replicas(entry, slot_of(&operation.key), health)
+    {
+        return Some(replicas);
+    }
+    // A node with a full disk must still get a majority of the replicas to serve its clients.
+    let is_full = health.is_merely_full(host.id());
+    let anchor = if is_full { health.members().next()? } else { entry };
+    let placement = anchor.placement()?;
     let can_help = |&node: &NodeId| {
         let is_ready =
             |it: &Core| it.placement() == Some(placement) && !(operation.is_strong && it.has_unlisted_disk());
         health.running(node).is_some_and(is_ready) && !placement.layout().is_lost(node)
     };
-    let is_sloppy = asked.sloppy == Some(true) && !operation.is_strong && !is_full;
+    let is_sloppy = is_available && !is_full;
     let demand =
         Demand { operation, is_sloppy, entry: host.id(), slot: slot_of(&operation.key), placement, health };
     let groups = health.groups(anchor.id()).into_iter();
     groups
         .map(|group| Vec::from_iter(group.into_iter().filter(can_help)))
         .find(|group| demand.is_met_by(group))
+}
+
+/// Returns the replicas of `slot` if all of them have its data, and lack nothing except perhaps disk space.
+fn readable_replicas(entry: &Core, slot: Slot, health: &Health) -> Option<Vec<NodeId>> {
+    let placement =
+        entry.placement().filter(|it| health.has_only_full_disks() && !it.history().is_changing())?;
+    let has_data =
+        |it: &Core| it.placement() == Some(placement) && !it.is_rebuilding() && it.damaged_tables() == 0;
+    let replicas = placement.replicas(slot);
+    replicas.iter().all(|&node| health.running(node).is_some_and(has_data)).then(|| replicas.to_vec())
 }
 
 /// Returns whether the member on `host` can reach a majority of the replicas of every slot, and can thus list all keys.

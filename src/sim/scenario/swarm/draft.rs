@@ -95,6 +95,9 @@ impl Draft {
     pub fn check_thoroughly(&mut self) {
         self.set("run", "rehearse", |_| Some("15%".into()));
         self.set("run", "transcripts", |_| Some(true.into()));
+        self.set("run", "epilogue", |draws| {
+            draws::percent(draws, 50).then(|| draws::number(1 + draws.below(6)))
+        });
     }
 
     /// Appends a table, given as TOML, to the array `name`.

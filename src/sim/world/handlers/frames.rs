@@ -65,14 +65,15 @@ impl World {
 
     /// Decides the fate of a frame of `len` bytes.
     fn fate(&mut self, subject: Subject, len: usize) -> Fate {
+        let has_healed = self.have_faults_ended();
         self.network.send_as(subject, self.now, len, |drawn| {
-            let is_idle = || !self.calm && self.clients.iter().all(|client| client.open.is_none());
+            let is_idle = || !has_healed && self.clients.iter().all(|client| client.open.is_none());
             if let Some(lost) = self.timing.starve(subject, self.now, is_idle) {
                 return lost;
             }
             let course = self.timing.choose(subject, self.now, drawn, self.scenario.network.latency_min);
             // In the calm phase, frames are never lost or duplicated, even if a listed timing choice says otherwise.
-            if self.calm { Course::taking(course.takes) } else { course }
+            if has_healed { Course::taking(course.takes) } else { course }
         })
     }
 

@@ -24,7 +24,7 @@ const STEPS: u64 = 64;
 /// The corresponding bound for job slices.
 const SLICES: u64 = 16;
 /// The interval between attempts to shut down a node.
-const CLOSE_AGAIN: Duration = Duration::from_millis(1);
+pub(super) const CLOSE_AGAIN: Duration = Duration::from_millis(1);
 
 impl World {
     /// Decides when a crash will strike.
@@ -101,17 +101,22 @@ impl World {
         if amount == 0 && waited.is_none_or(|waited| waited < CRASH_WITHIN) {
             return self.queue.schedule(self.now + CLOSE_AGAIN, Event::Strike { index });
         }
-        host.close(self.now, self.scratch.outbox());
         self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
+        self.shut_down(node);
+        if let Some(lasts) = self.faults[index].lasts {
+            self.queue.schedule(self.now + lasts, Event::Heal { index });
+        }
+    }
+
+    /// Shuts down an idle node and terminates its process.
+    pub(super) fn shut_down(&mut self, node: usize) {
+        self.hosts[node].close(self.now, self.scratch.outbox());
         self.absorb(node);
         // If the disk failed while the node was shutting down, the node has halted instead.
         if let Some(core) = self.hosts[node].node.take() {
             self.hosts[node].closed = Some(core);
             self.observations.push(Observation::Closed { host: node });
             self.stop(node);
-        }
-        if let Some(lasts) = self.faults[index].lasts {
-            self.queue.schedule(self.now + lasts, Event::Heal { index });
         }
     }
 
