@@ -43,7 +43,8 @@ pub fn command(words: &[&[u8]]) -> Result<Value, String> {
                 return Err("ERR Invalid number of arguments specified for command".to_owned());
             }
             let keys = keys(spec, words);
-            if keys.is_empty() {
+            // As in Redis, a script may declare no keys.
+            if keys.is_empty() && !matches!(spec.name, "EVAL" | "EVALSHA") {
                 return Err("ERR The command has no key arguments".to_owned());
             }
             Ok(Value::Array(keys.into_iter().map(|key| Value::Bulk(Bytes::new(key))).collect()))

@@ -38,7 +38,9 @@ impl OneKey {
 
     /// Executes a command, given its name and arguments.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        let [name, args @ ..] = words else { return Err("ERR missing command name".to_owned()) };
+        let [name, args @ ..] = words else {
+            return Err("ERR Please specify at least one argument for this redis lib call".to_owned());
+        };
         let name = upper(name);
         let [key, args @ ..] = args else {
             return if name == "TIME" { Ok(server::time()) } else { Err(unknown(&name)) };

@@ -70,7 +70,9 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
         let Ok(length) = usize::try_from(length) else { return refuse("invalid bulk length") };
         let end = start.saturating_add(length);
         if end > REQUEST_MAX - 2 {
-            return refuse(&format!("the request exceeds {REQUEST_MAX} bytes: split it up"));
+            return refuse(&format!(
+                "invalid bulk length: the request exceeds {REQUEST_MAX} bytes: split it up"
+            ));
         }
         let Some(tail) = input.get(end..end + 2) else {
             let needed = end + 2 + (count - args.len() - 1) * ARG_MIN;
@@ -128,7 +130,7 @@ fn unusual_header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usi
     }
     let (sign, digits) = head[1..end].strip_prefix(b"-").map_or((1, &head[1..end]), |digits| (-1, digits));
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return refuse("length is not a number");
+        return refuse(if sigil == b'*' { "invalid multibulk length" } else { "invalid bulk length" });
     }
     // The header length limit prevents the number from overflowing.
     let number = digits.iter().fold(0, |number, digit| 10 * number + i64::from(digit - b'0'));
@@ -328,7 +330,7 @@ mod tests {
             input.extend_from_slice(b"\r\n");
         }
         input.extend_from_slice(b"$1048576\r\n");
-        let long = "the request exceeds 16777216 bytes: split it up";
+        let long = "invalid bulk length: the request exceeds 16777216 bytes: split it up";
         assert_eq!(parse(&input, &mut Vec::new()), Err(ProtocolError(long.into())));
     }
 
@@ -351,6 +353,15 @@ mod tests {
             parse(&[b'x'; INLINE_MAX - 1], &mut Vec::new()),
             Ok(Parsed::Incomplete { needed: INLINE_MAX })
         );
+    }
+
+    #[test]
+    fn a_length_that_is_not_a_number_gets_the_same_error_as_in_redis() {
+        for (input, error) in
+            [("*x\r\n", "invalid multibulk length"), ("*1\r\n$x\r\n", "invalid bulk length")]
+        {
+            assert_eq!(parse(input.as_bytes(), &mut Vec::new()), Err(ProtocolError(error.into())));
+        }
     }
 
     #[test]

@@ -21,8 +21,8 @@ pub const TABLE: &[Spec] = &[
         .differs("Returns some of the Redis sections, with extra lines, as well as `Node`, `Durations` and `Facts`. \
                   Describes the first member of the process, unless an extra argument names another member."),
     Spec { run: Run::Table, ..Spec::new("COMMAND", -1, "loading stale", NONE, |_| Ok(Action::okay())) }
-        .differs("Lists the supported commands, without categories, tips or key specifications. `INFO` and `DOCS` \
-                  accept at most 512 names, and `DOCS` needs at least one."),
+        .differs("Lists the supported commands, without subcommands, categories, tips or key specifications. `INFO` \
+                  and `DOCS` accept at most 512 names, and `DOCS` needs at least one."),
     Spec::new("CONFIG", -2, "admin noscript loading stale", NONE, config).differs(
         "`SET` accepts only the current value; other values must be set in `node.toml`. `RESETSTAT` resets nothing.",
     ),

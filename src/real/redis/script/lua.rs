@@ -19,7 +19,7 @@ use crate::base::bytes::Bytes;
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::resp::Value;
 use crate::real::redis::script::scripts::sha1_hex;
-use crate::real::redis::script::{json, work};
+use crate::real::redis::script::{json, random, work};
 
 const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
@@ -56,6 +56,15 @@ const PCALL: &str = "local raw, type, describe = pcall, type, ...
         return false, type(cause) == 'table' and type(cause.err) == 'string' and cause.err or cause
     end
     pcall = function(...) return finish(raw(...)) end";
+/// Makes it an error to use an undefined global variable. A misspelt name would otherwise silently be `nil`. The errors
+/// are raised in Lua, which adds the script's line number.
+const PROTECT: &str = r#"local error, tostring = error, tostring
+    setmetatable(_G, {
+        __index = function(_, name)
+            error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+        end,
+        __newindex = function() error("Attempt to modify a readonly table", 2) end,
+    })"#;
 
 /// Runs `code` on `one`, a mutable copy of a register, and returns the reply.
 pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, String> {
@@ -95,6 +104,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
     lua.set_memory_limit(MEMORY_MAX)?;
     lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(CHECK_EVERY), watchdog())?;
     work::limit(&lua)?;
+    random::install(&lua)?;
     let globals = lua.globals();
     let pcall: Function = globals.get("pcall")?;
     lua.load(PCALL).set_name("=library").call::<()>(lua.create_function(describe)?)?;
@@ -120,7 +130,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
     globals.set("redis", &redis)?;
     // Valkey uses this name.
     globals.set("server", &redis)?;
-    protect(&globals, &lua)?;
+    lua.load(PROTECT).set_name("=library").exec()?;
     // A stack trace searches the thread's globals for function names. That takes minutes if a script can fill them.
     lua.set_globals(lua.create_table()?)?;
     let one = RefCell::new(one);
@@ -151,17 +161,6 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Result
             (false, error) => Err(Error::runtime(error.to_string()?)),
         }
     })
-}
-
-/// Makes it an error to use an undefined global variable. A misspelt name would otherwise silently be `nil`.
-fn protect(globals: &Table, lua: &Lua) -> mlua::Result<()> {
-    let read = lua.create_function(|_, (_, name): (Table, String)| -> mlua::Result<()> {
-        Err(Error::runtime(format!("Script attempted to access nonexistent global variable '{name}'")))
-    })?;
-    let write = lua.create_function(|_, ()| -> mlua::Result<()> {
-        Err(Error::runtime("Attempt to modify a readonly table"))
-    })?;
-    globals.set_metatable(Some(lua.create_table_from([("__index", read), ("__newindex", write)])?))
 }
 
 /// Removes a first line such as `#!lua flags=allow-oom`, but keeps the line numbers.

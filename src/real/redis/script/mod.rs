@@ -6,5 +6,6 @@
 pub mod json;
 pub mod lua;
 pub mod pattern;
+pub mod random;
 pub mod scripts;
 pub mod work;
