@@ -70,7 +70,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, kills, replies, libraries, storage, fuzz, upgrade, mutants, causes]
+        part: [tests, kills, replies, libraries, suites, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -80,6 +80,8 @@ jobs:
         if: matrix.part == 'replies'
       - run: sudo apt-get update -qq && xargs sudo apt-get install -qq -y < tests/clients/packages.txt
         if: matrix.part == 'libraries'
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y tcl
+        if: matrix.part == 'suites'
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()
