@@ -8,7 +8,7 @@
 #         static_configs: [{ targets: ["node1:9379", "node2:9379"] }]
 #
 # For the cluster in kubernetes.yaml, replace `static_configs` with the following, and allow Prometheus to list and
-# watch pods:
+# watch pods. (Debian 12's build of Prometheus lacks this kind of discovery.)
 #
 #         kubernetes_sd_configs: [{ role: pod, namespaces: { names: [NAMESPACE] } }]
 #         relabel_configs:
@@ -28,9 +28,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Check its process, its log and the scrape password."
-      # A pod that cannot be scheduled is not a scrape target, so it does not trigger KvnodeAbsent.
+      # A pod that cannot be scheduled is not a scrape target, so it does not trigger KvnodeAbsent. The median
+      # ignores the view of a node that is cut off, which may report that all its peers are down, or that none is.
       - alert: KvnodeMemberDown
-        expr: min(kvnode_members{state="down"}) > 0
+        expr: quantile(0.5, kvnode_members{state="down"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
