@@ -70,7 +70,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, kills, replies, libraries, suites, storage, fuzz, upgrade, mutants, causes]
+        part: [tests, kills, replies, libraries, suites, alerts, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -82,6 +82,8 @@ jobs:
         if: matrix.part == 'libraries'
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y tcl
         if: matrix.part == 'suites'
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends prometheus faketime
+        if: matrix.part == 'alerts'
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()

@@ -25,10 +25,10 @@ class Node:
             "timing_sweep_every": "1s", **settings,
         }
 
-    def start(self, program):
+    def start(self, program, variables=None):
         env = {f"KVNODE_{name.upper()}": str(value) for name, value in self.settings.items()}
         with open(self.log, "a") as log:
-            self.process = subprocess.Popen([program, "serve"], env=env, stderr=log)
+            self.process = subprocess.Popen([program, "serve"], env=env | (variables or {}), stderr=log)
         until("a node to start", self.status)
 
     def end(self, how="terminate"):
