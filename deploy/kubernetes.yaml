@@ -8,6 +8,10 @@
 # for the change to complete, and then decrease `replicas` and delete the pod's volume. autoscaler.yaml and shrink.yaml
 # automate both directions.
 #
+# Before you change the pod template or run `kubectl rollout restart`, make sure that all pods are ready. An update
+# ignores the disruption budget and waits only for the pods with higher numbers. If kvnode-0 is down, it still stops
+# kvnode-4, and the strong keys that both hold are unavailable until one of them is back.
+#
 # A pod that has lost its volume is not ready until it has fetched its data, so the disruption budget holds up the next
 # eviction. If draining a machine discards its volumes, make sure that your provider waits that long: some override the
 # budget after a timeout.
