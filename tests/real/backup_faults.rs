@@ -193,17 +193,30 @@ fn a_backup_outlasts_an_overloaded_node() {
     assert!(output.status.success() && verify(&target).status.success(), "{output:?}");
 }
 
+/// The description comes from another machine, whose node keeps its data at the same path.
+#[test]
+fn a_backup_does_not_take_the_data_of_another_node() {
+    let (here, there) = (Scratch::new(), Scratch::new());
+    let (local, remote) = (alone(&here), alone(&there));
+    let reply = remote.connect().insist(&["KV.BACKUP"]);
+    let reply = String::from_utf8_lossy(reply.bytes()).replace(text(&remote.data()), text(&local.data()));
+    let output = Puppet::start(&here.0.join("backup")).finish(&bulk(reply.as_bytes()));
+    assert_fails(&output, "run this command on the node's machine");
+}
+
 #[test]
 fn a_node_cannot_make_a_backup_write_outside_its_directory() {
     let scratch = Scratch::new();
     let (data, escaped) = (scratch.0.join("node/data"), scratch.0.join("escaped"));
     fs::create_dir_all(&data).expect("it is writable");
     fs::write(data.join("../escaped"), b"text").expect("it is writable");
+    fs::write(data.join("identity-0000000000"), b"text").expect("it is writable");
+    let identity = json!(["identity-0000000000", "dGV4dA=="]);
     for (growing, small) in [
-        (json!([["../escaped", 4]]), json!([])),
-        (json!([]), json!([["../escaped", "dGV4dA=="]])),
-        (json!([]), json!([[escaped, "dGV4dA=="]])),
-        (json!([]), json!([["wal-0000000001/../../escaped", "dGV4dA=="]])),
+        (json!([["../escaped", 4]]), json!([identity])),
+        (json!([]), json!([identity, ["../escaped", "dGV4dA=="]])),
+        (json!([]), json!([identity, [escaped, "dGV4dA=="]])),
+        (json!([]), json!([identity, ["wal-0000000001/../../escaped", "dGV4dA=="]])),
     ] {
         let reply = json!({ "folder": data, "growing": growing, "small": small }).to_string();
         let output = Puppet::start(&scratch.0.join("backup")).finish(&bulk(reply.as_bytes()));

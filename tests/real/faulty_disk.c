@@ -1,6 +1,6 @@
 // A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes, syncs and
-// removals block. While the file $FULL exists, writes fail with a disk-full error. While the file $STUCK exists,
-// the loads of the reader threads block.
+// removals block. While the file $FROZEN exists, only writes block. While the file $FULL exists, writes fail with a
+// disk-full error. While the file $STUCK exists, the loads of the reader threads block.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -40,6 +40,7 @@ ssize_t pread64(int file, void *bytes, size_t count, off64_t at) {
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {
     hang();
+    while (exists("FROZEN")) usleep(10000);
     if (exists("FULL") && at + (off64_t)count > lseek(file, 0, SEEK_END)) {
         errno = ENOSPC;
         return -1;

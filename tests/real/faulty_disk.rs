@@ -28,7 +28,8 @@ fn node_with(scratch: &Scratch, more: &str) -> Node {
     let settings = scratch.0.join("n/node.toml");
     fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '3s'\n")
         .expect("a disk");
-    let environment = ["HANG", "FULL", "STUCK"].map(|name| (name, scratch.0.join(name.to_lowercase())));
+    let environment =
+        ["HANG", "FROZEN", "FULL", "STUCK"].map(|name| (name, scratch.0.join(name.to_lowercase())));
     node.start_with(|command| {
         command.env("LD_PRELOAD", library).envs(environment);
     });
@@ -77,9 +78,19 @@ fn large_writes_time_out_while_the_disk_hangs() {
     assert_eq!(client.insist(&["GET", "large"]).bytes().len(), large.len());
 }
 
-/// A sweep begins with a blocking write to the identity file.
 #[test]
 fn a_sweep_waits_while_the_disk_hangs() {
+    a_sweep_waits_for("hang");
+}
+
+/// On a frozen file system, the sync of a file without new data still succeeds.
+#[test]
+fn a_sweep_waits_while_the_file_system_is_frozen() {
+    a_sweep_waits_for("frozen");
+}
+
+/// A sweep begins with a blocking write to the identity file.
+fn a_sweep_waits_for(fault: &str) {
     let scratch = Scratch::new();
     let node = node(&scratch);
     let mut client = node.connect();
@@ -91,10 +102,10 @@ fn a_sweep_waits_while_the_disk_hangs() {
     client.insist(&["SET", "kept", "value"]);
     client.insist(&["SET", "other", "value"]);
     client.insist(&["DEL", "other"]);
-    fs::write(scratch.0.join("hang"), "").expect("a new file");
+    fs::write(scratch.0.join(fault), "").expect("a new file");
     let before = begun();
     keeps_reading(&mut client, "kept");
-    fs::remove_file(scratch.0.join("hang")).expect("it exists");
+    fs::remove_file(scratch.0.join(fault)).expect("it exists");
     eventually("the postponed sweep", || (begun() > before).then_some(()));
 }
 

@@ -17,7 +17,7 @@ pub mod traffic;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -56,7 +56,7 @@ struct Folder {
     shortages: AtomicU64,
     misses: Misses,
     /// The lock file, which stays locked for as long as any handle exists.
-    _lock: File,
+    lock: File,
 }
 
 /// A handle to a directory. Clones share state and can be used from multiple threads concurrently.
@@ -87,7 +87,12 @@ impl RealDisk {
     /// process has the directory open.
     pub fn open(path: &Path) -> io::Result<RealDisk> {
         create_private(path)?;
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK))?;
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .mode(PRIVATE_FILE)
+            .open(path.join(LOCK))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::Error(error)) => return Err(error),
@@ -98,8 +103,7 @@ impl RealDisk {
         }
         let (open, closer) = (Mutex::new(BTreeMap::new()), Closer::spawn()?);
         let (version, shortages, misses) = Default::default();
-        let folder =
-            Folder { path: path.to_path_buf(), open, closer, version, shortages, misses, _lock: lock };
+        let folder = Folder { path: path.to_path_buf(), open, closer, version, shortages, misses, lock };
         Ok(RealDisk {
             folder: Arc::new(folder),
             syncs: true,
@@ -133,6 +137,13 @@ impl RealDisk {
     /// Returns the directory's path.
     pub fn folder(&self) -> &Path {
         &self.folder.path
+    }
+
+    /// Waits until the disk has accepted or refused a write.
+    fn touch(&self) {
+        if self.folder.lock.write_all_at(&[0], 0).is_ok() && self.syncs {
+            let _only_the_wait_matters = self.folder.lock.sync_data();
+        }
     }
 
     /// Returns `file` if it is open. This method never waits for the disk.

@@ -43,8 +43,6 @@ pub const STALL: Duration = Duration::from_secs(30);
 const PROGRESS_MIN: usize = 256 << 10;
 /// The maximum time spent reading and discarding input before a connection is closed.
 const DISCARDING: Duration = Duration::from_secs(1);
-/// The number of bytes that a client may send without authenticating.
-const UNAUTHENTICATED_MAX: usize = 4 * STRANGER_MAX;
 
 /// The server for one member's client connections.
 #[derive(Clone, Debug)]
@@ -88,7 +86,6 @@ impl Clients {
             output: Vec::new(),
             written: 0,
             unread: None,
-            unauthenticated: 0,
             ended: false,
             gone_since: None,
             rests_until: None,
@@ -181,8 +178,6 @@ struct Connection {
     written: usize,
     /// While replies are waiting: when the client last made progress, and the bytes received or consumed since.
     unread: Option<(Instant, usize)>,
-    /// The number of bytes consumed since the client was last known to be authenticated.
-    unauthenticated: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
     /// Since when replies can no longer be delivered. As in Redis, the commands that have arrived still run, but only
@@ -307,16 +302,12 @@ impl Connection {
             self.used += taken;
             self.charge()?;
             self.note_progress(taken);
-            self.unauthenticated = if self.session.is_known() { 0 } else { self.unauthenticated + taken };
-            if self.unauthenticated > UNAUTHENTICATED_MAX {
-                self.session.close();
-            }
             if self.used - start > 2 * AHEAD_MAX && self.long_pipeline.is_some() {
                 return Ok(true);
             }
             // The proof precedes the reply, so a client that has received a reply is never evicted.
             let has_spoken = taken > 0 || matches!(self.transport, Transport::Tls(_));
-            if let Some(proof) = self.proof.take_if(|_| has_spoken && self.session.is_known()) {
+            if let Some(proof) = self.proof.take_if(|_| has_spoken && self.session.has_been_known()) {
                 proof.accept();
             }
             let before = self.output.len();

@@ -44,6 +44,7 @@ use crate::real::redis::task::Task;
 use crate::real::redis::transaction::{Transaction, Watches};
 use crate::real::redis::turns::{Lane, Turns};
 use crate::real::redis::users::{Login, Right, User};
+use crate::real::redis::word::is_command;
 use crate::real::redis::{info, options};
 use crate::ring::strong::StrongPrefixes;
 
@@ -61,6 +62,8 @@ const BATCH_BYTES: usize = 64 << 10;
 const OUTPUT_MAX: usize = 1 << 20;
 /// The maximum request length and output buffer size for an unauthenticated client, in bytes.
 pub const STRANGER_MAX: usize = 16 << 10;
+/// The number of bytes that a client may send without authenticating.
+const UNAUTHENTICATED_MAX: usize = 4 * STRANGER_MAX;
 /// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of [`Turns`] lanes that a transaction holds from start to end. A transaction with more would keep
@@ -82,6 +85,10 @@ pub struct Session {
     /// The reserved place of the command that is being started, if it was deferred.
     reserved: Option<u64>,
     user: Arc<User>,
+    /// Whether the client has ever logged in. `RESET` does not clear this.
+    has_logged_in: bool,
+    /// The number of bytes consumed without a user since the last login.
+    unauthenticated: usize,
     replies: Replies,
     dialect: Dialect,
     /// The options set with `KV.DEFAULTS`.
@@ -127,6 +134,8 @@ impl Session {
             starting: 0,
             reserved: None,
             user: server.users.newcomer(),
+            has_logged_in: false,
+            unauthenticated: 0,
             server,
             replies,
             dialect: Dialect::default(),
@@ -197,6 +206,8 @@ impl Session {
                         commands += 1;
                     }
                     used += bytes;
+                    self.unauthenticated = if self.is_known() { 0 } else { self.unauthenticated + bytes };
+                    self.closing |= self.unauthenticated > UNAUTHENTICATED_MAX;
                     self.consumed = self.consumed.saturating_add(bytes);
                     self.needed = 1;
                 }
@@ -338,6 +349,11 @@ impl Session {
         self.user.right > Right::Greet
     }
 
+    /// Returns whether the client is known, or was known before a `RESET`.
+    pub fn has_been_known(&self) -> bool {
+        self.has_logged_in || self.is_known()
+    }
+
     /// Returns a lower bound on the length of the next command, in bytes.
     pub fn needed(&self) -> usize {
         self.needed
@@ -397,7 +413,7 @@ impl Session {
                 let reply = transaction.add(action, words, bytes);
                 self.done(reply);
             }
-            (Action::Reply(value), _) => self.done(value),
+            (Action::Reply(value), _) => self.reply_to(words, value),
             (Action::Hello { login, dialect, name }, _) => {
                 let reply = self.greet(login, dialect, name).unwrap_or_else(Value::Error);
                 self.done(reply);
@@ -437,6 +453,15 @@ impl Session {
         true
     }
 
+    /// Gives a command the reply that its parser has decided on.
+    fn reply_to(&mut self, words: &[&[u8]], value: Value) {
+        // A `WATCH` can also be refused for its user's rights, its arity or its options.
+        if self.is_known() && is_command(words, "WATCH") {
+            self.watches.refuse();
+        }
+        self.done(value);
+    }
+
     /// Executes `SELECT`, and refuses access to keys in a database that does not exist. Returns any other action as is.
     fn in_database(&mut self, action: Action) -> Action {
         if let Action::Select(number) = action {
@@ -464,6 +489,7 @@ impl Session {
 
     fn log_in(&mut self, login: &Login) -> Result<(), String> {
         self.user = self.server.users.find(login)?;
+        self.has_logged_in = true;
         Ok(())
     }
 

@@ -28,7 +28,7 @@ use crate::real::redis::server::Transactions;
 use crate::real::redis::task::Task;
 use crate::real::redis::turns::Turns;
 use crate::real::redis::waves::waves;
-use crate::real::redis::word::{is, quoted};
+use crate::real::redis::word::{is, is_command, quoted};
 use crate::ring::strong::StrongPrefixes;
 
 /// The maximum number of commands in a transaction.
@@ -137,7 +137,7 @@ impl Transaction {
     /// `bytes` is the length of the request.
     pub fn add(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> Value {
         self.bytes += bytes + if let Action::Reply(reply) = &action { resp::length(reply) } else { 0 };
-        self.has_scripts |= words.first().is_some_and(|name| is(name, "EVAL") || is(name, "SCRIPT"));
+        self.has_scripts |= is_command(words, "EVAL") || is_command(words, "SCRIPT");
         let error = match action {
             Action::Reply(Value::Error(error)) => error,
             // By the time the node rejected the write, a preceding `DEL` would already have been applied.
@@ -272,13 +272,9 @@ impl Transaction {
 
 /// Returns whether `words` is a set or hash command, possibly inside `KV.WITH`.
 fn is_for_set_or_hash(words: &[&[u8]]) -> bool {
-    let name = match words {
-        [name, rest @ ..] if is(name, "KV.WITH") => rest.iter().skip_while(|word| !is(word, "DO")).nth(1),
-        _ => words.first(),
-    };
     let mut names =
         sets::TABLE.iter().chain(hashes::TABLE).map(|spec| spec.name).chain(["KV.HSADD", "KV.HSREM"]);
-    name.is_some_and(|name| names.any(|known| is(name, known)))
+    names.any(|name| is_command(words, name))
 }
 
 /// Returns what a transaction keeps of a reply, and charges for it. The transaction of an evicted connection continues,

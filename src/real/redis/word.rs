@@ -36,6 +36,15 @@ pub fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
+/// Returns whether `words` is the command `name`, possibly inside `KV.WITH`.
+pub fn is_command(words: &[&[u8]], name: &str) -> bool {
+    let found = match words {
+        [first, rest @ ..] if is(first, "KV.WITH") => rest.iter().skip_while(|word| !is(word, "DO")).nth(1),
+        _ => words.first(),
+    };
+    found.is_some_and(|found| is(found, name))
+}
+
 /// Like [`quoted`], but never shortens a valid key.
 pub fn quoted_key(key: &[u8]) -> impl core::fmt::Display {
     key.get(..KEY_MAX).unwrap_or(key).escape_ascii()

@@ -51,6 +51,9 @@ use crate::storage::inspect::{self, Inspection};
 const OPEN_MAX: usize = 256;
 /// The maximum number of attempts to copy a member's directory.
 const ROUNDS_MAX: usize = 4096;
+/// The number of descriptions in a row that must differ from the local directory before that counts as another node's.
+/// A node replaces its identity file now and then.
+const MISMATCHES_MAX: usize = 3;
 /// How long to keep asking a node that is too busy to answer, and the pause between attempts.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -192,21 +195,35 @@ fn copy_members(node: &Remote, before: &[Moment], partial: &Path, salvages: bool
 
 /// Copies the data directory of the member at `index`.
 fn copy(node: &Remote, index: usize, partial: &Path, salvages: bool) -> io::Result<()> {
-    let mut missed = BTreeSet::new();
+    let (mut missed, mut mismatches) = (BTreeSet::new(), 0);
     for _ in 0..ROUNDS_MAX {
         let gone = || error(ErrorKind::NotFound, partial, "the member has stopped: retry the backup");
         let moment = describe(node)?.into_iter().nth(index).ok_or_else(gone)?;
-        if !moment.folder.is_dir() {
+        mismatches = if is_local(&moment) { 0 } else { mismatches + 1 };
+        if mismatches == MISMATCHES_MAX {
             let what = "cannot find the node's data here: run this command on the node's machine";
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
-        if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial, salvages, &mut missed)? {
+        if mismatches == 0
+            && copy_changing(&moment, partial)?
+            && copy_tables(&moment.folder, partial, salvages, &mut missed)?
+        {
             return Ok(());
         }
     }
     let what = "the node replaces its tables faster than they can be copied: choose a directory on the same \
                 file system as the node's data, so that no copying is needed";
     Err(error(ErrorKind::TimedOut, partial, what))
+}
+
+/// Returns whether the node's path leads to that node's data on this machine. Nodes often have the same path.
+fn is_local(moment: &Moment) -> bool {
+    let name = FileName::new(FileKind::Identity, 0).to_string();
+    match fs::read(moment.folder.join(&name)) {
+        Ok(bytes) => moment.small.contains(&(name, BASE64_STANDARD.encode(bytes))),
+        // The copy reports any other error.
+        Err(cause) => !folder::is_absent(&cause),
+    }
 }
 
 /// Copies all mutable files. Returns false if the node has deleted any of them in the meantime.

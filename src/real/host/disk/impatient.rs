@@ -181,8 +181,8 @@ impl Disk for Impatient {
         Ok(())
     }
 
-    /// Returns whether a sync of the newest log finishes promptly on the writer thread. If it does not, later calls
-    /// return false until it has finished.
+    /// Returns whether a sync of the newest log and a small write finish promptly on the writer thread. If they do not,
+    /// later calls return false until they have finished.
     fn responds(&mut self) -> bool {
         let mut expected = lock(&self.backlog.expected);
         if expected.trusted_since.is_some_and(|since| since.elapsed() < TRUST) && !expected.is_late {
@@ -197,6 +197,8 @@ impl Disk for Impatient {
             // If this sync fails, so does every later sync of the log.
             self.queue(move |disk| {
                 let _remembered = disk.sync(target);
+                // If the log has no new data, its sync succeeds even on a disk that hangs.
+                disk.touch();
                 drop(done);
             });
             is_done

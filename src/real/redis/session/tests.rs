@@ -604,6 +604,19 @@ fn an_unauthenticated_client_cannot_exhaust_memory() {
 }
 
 #[test]
+fn only_the_bytes_after_a_reset_count_as_unauthenticated() {
+    let mut bench = guarded();
+    let round = format!("AUTH default\r\nECHO {}\r\nRESET\r\n", "x".repeat(STRANGER_MAX / 2));
+    for _ in 0..20 {
+        assert_eq!(bench.session.feed(round.as_bytes(), 0), round.len());
+        assert!(bench.output().ends_with("+RESET\r\n"));
+    }
+    assert!(bench.session.has_been_known() && !bench.session.is_closing());
+    bench.session.feed(&b"\n".repeat(UNAUTHENTICATED_MAX), 0);
+    assert!(bench.session.is_closing());
+}
+
+#[test]
 fn a_conditional_write_requires_a_configured_strong_prefix() {
     let mut bench = Bench::new();
     bench.outlet.set_strong(StrongPrefixes::new(["lock:".into()]));

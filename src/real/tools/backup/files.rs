@@ -26,7 +26,13 @@ pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::
 
 /// Copies a table. Tables are immutable, so a hard link is used where possible.
 pub fn link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_other_file_system| write(&mut File::open(from)?, to).map(drop))
+    match fs::hard_link(from, to) {
+        // A backup that has just been copied to this machine may exist only in the page cache.
+        Ok(()) => {
+            File::open(to).and_then(|file| file.sync_all()).map_err(|cause| error(cause.kind(), to, cause))
+        }
+        Err(_other_file_system) => write(&mut File::open(from)?, to).map(drop),
+    }
 }
 
 /// Copies all of `from` to a new file and syncs it. Returns the number of bytes copied.

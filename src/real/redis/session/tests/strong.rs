@@ -24,6 +24,29 @@ async fn a_refused_watch_fails_the_next_transaction() {
 }
 
 #[tokio::test]
+async fn the_reason_for_refusing_a_watch_does_not_matter() {
+    for watch in ["WATCH strong:shop:k strong:bank:k", "KV.WITH TIMEOUT 9 DO WATCH strong:shop:k", "WATCH"] {
+        let mut bench = Bench::new();
+        let prefixes = vec!["strong:shop:".into()];
+        bench.session.user =
+            User { name: "shop".into(), right: Right::Write, prefixes, hash: [0; 32] }.into();
+        send(&mut bench.session, &format!("{watch};MULTI;SET strong:shop:k v;EXEC")).await;
+        assert!(bench.asked().is_empty(), "{watch}");
+        bench.hear().await;
+        assert!(bench.output().contains("-EXECABORT nothing was run, because an earlier WATCH"), "{watch}");
+    }
+}
+
+#[tokio::test]
+async fn evalsha_waits_for_a_transaction_that_caches_a_script() {
+    for eval in ["EVAL", "KV.WITH TIMEOUT 9 DO EVAL"] {
+        let transaction = format!("MULTI\r\nSET a v\r\n{eval} return 1 strong:x\r\nEXEC\r\n");
+        let input = format!("{transaction}EVALSHA ffff 1 strong:y\r\n");
+        assert_eq!(Bench::new().session.feed(input.as_bytes(), 0), transaction.len(), "{eval}");
+    }
+}
+
+#[tokio::test]
 async fn a_set_or_hash_write_to_a_strong_key_aborts_its_transaction() {
     let mut bench = Bench::new();
     for line in ["hset strong:k a 1", "SUNIONSTORE strong:k s", "KV.WITH W 1 DO SADD strong:k m"] {
