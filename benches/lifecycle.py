@@ -4,6 +4,7 @@
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py steady [KEYS]     the latency of three healthy nodes under a light load
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
+    benches/lifecycle.py share [MB/S ...]  the latency of bare syncs while another process writes to the same disk
     benches/lifecycle.py reclaim [KEYS]    the latency of clients while the data that a join has moved is removed
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
     benches/lifecycle.py slots [MB BYTES]  the same with slots of MB megabytes (12 MB stand for 200 GB per node)
@@ -20,6 +21,7 @@ The script needs `ss`, from iproute2. `crowd` exits with 1 if a command fails.
 import asyncio
 import itertools
 import json
+import multiprocessing
 import os
 import re
 import socket
@@ -177,6 +179,40 @@ def join(keys=300_000, value_bytes=1000):
               latencies(result(clients)) if clients else "no clients", flush=True)
         if clients:
             print("while the moved data is removed:", latencies(result(bench(*load, "15s"))))
+
+
+def write_at(rate, step, is_over, speed):
+    """Appends and syncs `step` bytes at a time, at up to `rate` MB/s."""
+    block, began, written = os.urandom(step), time.monotonic(), 0
+    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+        while rate and not is_over.is_set():
+            written += file.write(block) / 1e6
+            os.fdatasync(file.fileno())
+            time.sleep(max(0, began + written / rate - time.monotonic()))
+        speed.value = written / (time.monotonic() - began)
+
+
+def share(*rates):
+    """Runs no node, so it shows the least that a transfer costs the writers on its disk."""
+    print(f"the disk writes {disk_speed():.0f} MB/s")
+    for rate, step in [(0, 0), *itertools.product(rates or [50, 200], [128 << 10, 512 << 10]), (0, 0)]:
+        is_over, speed, took = multiprocessing.Event(), multiprocessing.Value("d"), []
+        with tempfile.TemporaryFile(dir=folder, buffering=0) as log:
+            log.write(bytes(20_000_000))
+            os.sync()
+            writer = multiprocessing.get_context("fork").Process(target=write_at, args=(rate, step, is_over, speed))
+            writer.start()
+            for offset in range(0, 20_000_000, 10_000):
+                began = time.monotonic()
+                os.pwrite(log.fileno(), bytes(10_000), offset)
+                os.fdatasync(log.fileno())
+                took.append((time.monotonic() - began) * 1000)
+                time.sleep(0.002)
+            is_over.set()
+            writer.join()
+        took.sort()
+        print(f"beside {speed.value:.0f} MB/s in steps of {step >> 10} KiB:",
+              f"p50 {took[len(took) // 2]:.2f} ms, p99 {took[len(took) * 99 // 100]:.2f} ms", flush=True)
 
 
 def grow(keys=50_000, value_bytes=10_000):
@@ -406,7 +442,7 @@ def pipelines(keys=3000):
 
 
 parts = {part.__name__: part for part in (
-    restart, steady, join, grow, reclaim, repair, slots, expire, stop, stalls, crowd, pipelines)}
+    restart, steady, join, share, grow, reclaim, repair, slots, expire, stop, stalls, crowd, pipelines)}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:
