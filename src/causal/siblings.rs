@@ -319,13 +319,36 @@ impl<V: Value> SiblingsOf<V> {
         };
         let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot) || is_continued(dot);
         let mut unknown = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
-        if !unknown.any(|dot| !write.clock.covers(dot)) && !self.has_attempt_missed_by(write)
-            || own.clone().next().is_some() && own.clone().all(|dot| self.clock.covers(dot) && !stands(dot))
-        {
+        if !unknown.any(|dot| !write.clock.covers(dot)) && !self.has_attempt_missed_by(write) {
             return None;
+        }
+        if own.clone().next().is_some() && own.clone().all(|dot| self.clock.covers(dot) && !stands(dot)) {
+            return self.missed_by_delete(write);
         }
         let (clock, parts) = (self.clock.clone(), self.parts.clone());
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
+    }
+
+    /// Like [`SiblingsOf::beside`], but for a `write` that has been replaced here. If it is a delete, an edit may have
+    /// dropped its tombstone without replacing the older data that the delete has missed. Returns only that data.
+    fn missed_by_delete(&self, write: &Siblings) -> Option<Siblings> {
+        let [Version { value: None, stamp, .. }] = write.versions[..] else { return None };
+        let versions = self.versions.iter().map(|version| (version.dot, version.stamp));
+        // A later total may include a count that the delete has missed, and the two cannot be separated.
+        let is_later_total = |part: &TypedPart| part.is_of_counter() && part.stamp > stamp;
+        if versions.clone().any(|(_, at)| at >= stamp) || self.parts.iter().any(is_later_total) {
+            return None;
+        }
+        let parts = self.parts.iter().filter(|part| !part.is_record()).map(|part| (part.dot, part.stamp));
+        let mut clock = Clock::EMPTY;
+        for (dot, _) in versions.chain(parts).filter(|&(dot, at)| at < stamp && !write.clock.covers(dot)) {
+            match self.clock.contiguous(dot.actor) >= dot.counter {
+                true => clock.claim(dot),
+                false => clock.record(dot),
+            }
+        }
+        let parts = self.parts.iter().filter(|part| clock.covers(part.dot)).cloned().collect();
+        (!clock.is_empty()).then_some(Siblings { clock, parts, ..Siblings::EMPTY })
     }
 
     /// Returns whether `write` has missed an attempt at a recent request. That attempt may have been dropped here as a

@@ -124,6 +124,10 @@ impl Hints {
     ) {
         // The backlog consists of replies, so an optional hint does not add to it. The engine limits its own work.
         let refused = op != NO_REPLY && replica.is_backlogged(from, ctx);
+        if refused && replica.will_acknowledge(from, op) {
+            // The coordinator has resent a hint that is waiting for the disk. A refusal would overtake its reply.
+            return;
+        }
         let known = if op == NO_REPLY { None } else { self.kept_of(key, replica, ctx) };
         // Requested hints are never dropped, because the coordinator may be relying on them.
         let since = if op == NO_REPLY { ctx.uncorrected.wall } else { LASTING };
@@ -157,7 +161,8 @@ impl Hints {
         }
         let kept = hint_store::load_all(&mut replica.store, key, &targets, ctx.disk);
         // A node that asks for its own writes would take an unreadable hint for proof that there are none.
-        let Ok(kept) = kept else {
+        // Hints for several targets may also be too large to send together.
+        let Some(kept) = kept.ok().filter(Siblings::is_valid) else {
             ctx.fact(Fact::DamageRefused);
             return ctx.send(from, Message::Fetched { op, held: Held::Refused });
         };
@@ -538,7 +543,8 @@ fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> O
     // If several changes overlap, a node may gain the slot in one and lose it in the next.
     let successor = rank.and_then(|rank| kept.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
     let successor = successor.or(Some(ctx.me()).filter(|&me| placement.keeps(me, slot)));
-    if successor == Some(ctx.me()) {
+    // An abort may abandon a joining node's data, whereas it waits for that node's hints.
+    if successor == Some(ctx.me()) && !placement.history().is_joining(ctx.me()) {
         return Some([ctx.me()].into_iter().collect());
     }
     let usable: PerReplica<NodeId> = kept.clone().filter(|&node| ctx.usable(node)).collect();

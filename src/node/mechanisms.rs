@@ -57,8 +57,8 @@ impl Mechanisms {
     /// Handles a message from a peer or from this node itself.
     pub fn on_message(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
         let from = sender.node;
-        if let Some(placement) = ctx.placement.filter(|placement| placement.id() != sender.layout)
-            && (placement.is_of_other_cluster(sender.layout) || is_outdated(sender, &message, placement))
+        if let Some(placement) = ctx.placement
+            && is_outdated(sender, &message, ctx.me(), placement)
         {
             ctx.fact(Fact::OutdatedRefused);
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
@@ -112,16 +112,7 @@ impl Mechanisms {
             Message::Store { op, key, siblings, early } => {
                 replica.on_store(from, op, &key, &siblings, early, ctx);
             }
-            Message::Stored { op, ack, beside } if hints.began(op) => {
-                // After a final rejection, the hint has to go, or it would hold up every later sweep.
-                let is_final = ack.is_none() && beside.is_some();
-                ctx.out.facts.extend(is_final.then_some(Fact::HintDropped));
-                let ack = ack.filter(|_| !may_discard(sender, ctx)).or(is_final.then_some(Ack::OnDisk));
-                hints.on_stored(op, from, ack, replica, ctx);
-            }
-            Message::Stored { op, ack, beside } => {
-                coordinator.on_stored(op, from, ack, beside.as_deref(), replica, ctx);
-            }
+            Message::Stored { op, ack, beside } => self.on_stored(sender, op, ack, beside.as_deref(), ctx),
             Message::Hint { op, target, key, siblings } => {
                 hints.on_hint((from, op), target, &key, &siblings, replica, ctx);
             }
@@ -161,6 +152,29 @@ impl Mechanisms {
                 debug_assert!(false, "cluster messages must not reach the mechanisms");
             }
         }
+    }
+
+    /// Handles a node's response to a hand-off, a write or a read's result.
+    fn on_stored(
+        &mut self,
+        sender: Sender,
+        op: OpId,
+        ack: Option<Ack>,
+        beside: Option<&Siblings>,
+        ctx: &mut Context,
+    ) {
+        let (Mechanisms { replica, coordinator, hints, .. }, from) = (self, sender.node);
+        if hints.began(op) {
+            // After a final rejection, the hint has to go, or it would hold up every later sweep.
+            let is_final = ack.is_none() && beside.is_some();
+            ctx.out.facts.extend(is_final.then_some(Fact::HintDropped));
+            let ack = ack.filter(|_| !may_discard(sender, ctx)).or(is_final.then_some(Ack::OnDisk));
+            return hints.on_stored(op, from, ack, replica, ctx);
+        }
+        if ack.is_some() && may_discard(sender, ctx) && coordinator.is_new_replica(from, op, ctx) {
+            return coordinator.writes.on_premature(op, from, ctx);
+        }
+        coordinator.on_stored(op, from, ack, beside, replica, ctx);
     }
 
     /// Handles a peer's reply to a request for the time.
@@ -326,7 +340,7 @@ impl Mechanisms {
         self.replica.record_fence(ctx.disk);
         self.repair.rebuild.advance(&mut self.replica, ctx);
         self.replica.request_syncs(ctx)?;
-        self.repair.table.advance(&mut self.repair.rebuild, &mut self.replica, ctx);
+        self.repair.advance_table(&mut self.replica, ctx);
         self.replica.request_jobs(ctx);
         self.replica.note_events(ctx);
         ctx.meter.note_disk(self.replica.store.engine.is_writing_tables(), ctx.now.mono);
@@ -370,10 +384,22 @@ fn may_discard(sender: Sender, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|it| it.id().is_newer_than(sender.layout))
 }
 
-/// Returns whether `message` belongs to a quorum operation whose coordinator does not know the current replicas.
-fn is_outdated(sender: Sender, message: &Message, placement: &Placement) -> bool {
+/// Returns whether `message` comes from another cluster, or belongs to a quorum operation whose coordinator does not
+/// know the current replicas.
+fn is_outdated(sender: Sender, message: &Message, me: NodeId, placement: &Placement) -> bool {
     let is_moved = |slot| placement.is_outdated(sender.layout, slot);
     match message {
+        // The sender has not heard that a change has ended, and this node may have removed the slot's data.
+        Message::Store { op, key, .. }
+            if *op != NO_REPLY
+                && sender.node != me
+                && !sender.layout.is_newer_than(placement.id())
+                && !placement.owns(me, slot_of(key)) =>
+        {
+            true
+        }
+        _ if placement.id() == sender.layout => false,
+        _ if placement.is_of_other_cluster(sender.layout) => true,
         Message::List { range, .. } => list::runs(placement, range.from.0, range.to).any(is_moved),
         _ => message.for_quorum().map(|key| slot_of(key)).is_some_and(is_moved),
     }

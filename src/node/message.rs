@@ -324,7 +324,15 @@ fn request_is_valid(request: &Request) -> bool {
         Command::Edit { edits } => edits_are_valid(edits, SIBLINGS_BYTES_MAX),
         Command::Get { .. } | Command::Delete { .. } => true,
     };
-    key_is_valid(&request.key) && command && request.options.is_resolved()
+    let context = match &request.command {
+        Command::Get { context } | Command::Put { context, .. } | Command::Delete { context } => {
+            context.as_ref()
+        }
+        Command::Edit { .. } | Command::Alter(_) => None,
+    };
+    // No client can send a longer context, and a request that fills its frame could not be forwarded.
+    let fits = context.is_none_or(|token| token.len() <= 2 * VALUE_MAX);
+    key_is_valid(&request.key) && command && fits && request.options.is_resolved()
 }
 
 #[cfg(test)]
@@ -340,5 +348,19 @@ mod tests {
         };
         assert!(is_valid("key", Consistency::default().into()));
         assert!(!is_valid("", Consistency::default().into()) && !is_valid("key", Options::default()));
+    }
+
+    #[test]
+    fn a_forwarded_context_must_leave_room_in_its_frame() {
+        let is_valid = [2 * VALUE_MAX, 2 * VALUE_MAX + 1].map(|length| {
+            let command = Command::Get { context: Some(Bytes::from(alloc::vec![0; length])) };
+            request_is_valid(&Request {
+                key: "key".into(),
+                command,
+                options: Consistency::default().into(),
+                id: None,
+            })
+        });
+        assert_eq!(is_valid, [true, false]);
     }
 }

@@ -158,7 +158,7 @@ pub struct Sources {
     /// than R, stand-ins made up the difference, and the result may be missing writes held only by the absent replicas.
     /// During a layout change, this is the lowest number in any of the key's replica sets.
     pub replicas: u8,
-    /// The number of nodes that keep hints for the key's replicas but did not send those hints in time.
+    /// The number of nodes that keep hints for the key's replicas but are unresponsive or late.
     pub unheard: u8,
 }
 

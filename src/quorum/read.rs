@@ -9,6 +9,9 @@
 //! - If too few replicas respond in time, a keeper that stands in for a missing replica counts in its place.
 //!
 //! A replica that has responded, but has no space to store the result, counts as its own stand-in.
+//!
+//! A replica is *doubted* if it may have missed writes whose hints the read cannot see. Another replica may have those
+//! writes, so the read waits for enough undoubted replicas unless the remaining ones are late.
 
 use alloc::vec::Vec;
 
@@ -31,7 +34,10 @@ pub struct ReadTally {
     promoted: Mask,
     /// Replicas that have responded but have no space for the result.
     full: Mask,
+    doubted: Mask,
     keepers: Vec<Keeper>,
+    /// The number of keepers that were not asked because they do not respond.
+    skipped: u8,
 }
 
 /// A node that may keep hints for the key's replicas.
@@ -68,7 +74,9 @@ impl ReadTally {
             silent: 0,
             promoted: 0,
             full: 0,
+            doubted: 0,
             keepers: Vec::new(),
+            skipped: 0,
         }
     }
 
@@ -86,6 +94,25 @@ impl ReadTally {
             Some(keeper) => keeper.seat |= if keeper.seat == 0 { seat } else { 0 },
             None => self.keepers.push(Keeper { node, seat, hints_for, state: KeeperState::Asked }),
         }
+    }
+
+    /// Records that a node is not asked, although it may keep hints for the replicas that `hints_for` selects.
+    pub fn skip_keeper(&mut self, hints_for: impl Fn(NodeId) -> bool) {
+        let targets = self.replicas.mask(hints_for);
+        self.doubted |= targets;
+        self.skipped = self.skipped.saturating_add(u8::from(targets != 0));
+    }
+
+    /// Records that `replica` may have refused writes whose hints have not been announced yet.
+    pub fn doubt(&mut self, replica: NodeId) {
+        self.doubted |= self.replicas.bit(replica);
+    }
+
+    /// Returns whether a replica that is still expected may have a write that the doubted replicas have missed.
+    pub fn awaits_undoubted(&self) -> bool {
+        let doubted = self.unheard_keepers().fold(self.doubted, |mask, keeper| mask | keeper.hints_for);
+        let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered & !doubted));
+        self.answered & doubted != 0 && !is_enough && self.pending() & !self.late != 0
     }
 
     /// Records that `replica` is new and keeps hints. Stand-ins do not count until it responds, fails or is late.
@@ -263,9 +290,11 @@ impl ReadTally {
 
     /// Returns the number of nodes that are known to keep hints for the key's replicas but have not responded.
     pub fn unheard(&self) -> u8 {
-        let unheard =
-            self.keepers.iter().filter(|one| one.hints_for != 0 && one.state != KeeperState::Answered);
-        u8::try_from(unheard.count()).unwrap_or(u8::MAX)
+        u8::try_from(self.unheard_keepers().count()).unwrap_or(u8::MAX).saturating_add(self.skipped)
+    }
+
+    fn unheard_keepers(&self) -> impl Iterator<Item = &Keeper> {
+        self.keepers.iter().filter(|one| one.hints_for != 0 && one.state != KeeperState::Answered)
     }
 
     fn pending(&self) -> Mask {

@@ -89,7 +89,7 @@ impl History {
     }
 
     /// Returns whether data is still moving because of a forced layout.
-    fn is_forced(&self) -> bool {
+    pub fn is_forced(&self) -> bool {
         let (newest, oldest) = self.versions();
         newest - oldest >= ERA
     }

@@ -196,7 +196,7 @@ impl Counted {
         (-TOTAL_MAX..=TOTAL_MAX).contains(&self.total)
             && self.recent.len() <= 2 * RECENT_MAX
             && self.recent.windows(2).all(|pair| pair[0].counter < pair[1].counter)
-            && self.recent.iter().all(|step| step.counter <= dot.counter)
+            && self.recent.iter().all(|step| (1..=dot.counter).contains(&step.counter))
     }
 }
 
@@ -252,5 +252,14 @@ mod tests {
         };
         assert!(is_valid(1, KEY_MAX, VALUE_MAX));
         assert!(!is_valid(0, 1, 1) && !is_valid(1, KEY_MAX + 1, 1) && !is_valid(1, 1, VALUE_MAX + 1));
+    }
+
+    #[test]
+    fn the_steps_of_a_counter_need_valid_dots() {
+        let is_valid = [0, 1, 2, 3].map(|counter| {
+            let recent = [Step { counter, id: RequestId::default(), by: 1 }].into_iter().collect();
+            Counted { total: 1, recent }.is_valid(Dot { counter: 2, ..Dot::default() })
+        });
+        assert_eq!(is_valid, [false, true, true, false]);
     }
 }

@@ -325,8 +325,9 @@ impl Cluster {
             false => self.reporter.filter(|&node| node != from),
         };
         let is_other_cluster = gossip.layout.version > 0 && gossip.layout.founding != self.layout().founding;
-        let may_have_ended =
-            gossip.layout == self.layout() && self.awaits_silent_node() && rng.below(ASK_ONE_IN) == 0;
+        let may_have_ended = gossip.layout == self.layout()
+            && self.placement.as_ref().is_some_and(|it| plan::awaits_silent_node(it, &self.view))
+            && rng.below(ASK_ONE_IN) == 0;
         if gossip.layout.is_newer_than(self.layout()) || is_other_cluster || may_have_ended {
             env.out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
@@ -338,18 +339,6 @@ impl Cluster {
         {
             env.out.sends.push(Send { to: Target::Node(from), message });
         }
-    }
-
-    /// Returns whether the change in progress may be waiting for a report from a node that is down. Other members may
-    /// have received that report and ended the change, which their gossip does not show. If changes overlap, they may
-    /// also have ended the first one, whose leavers are then free to stop.
-    fn awaits_silent_node(&self) -> bool {
-        let changing = self.placement.as_ref().filter(|placement| placement.history().is_changing());
-        changing.is_some_and(|placement| {
-            let is_awaited = |node| self.view.standing(node).whole != placement.id();
-            placement.history().layouts().len() > 2
-                || placement.fetchers().any(|node| self.view.is_down(node) && is_awaited(node))
-        })
     }
 
     /// Forgets the version of a node that has closed its connection. The node may return with an older build, which
@@ -559,7 +548,10 @@ impl Cluster {
             env.out.facts.push(if was_member { Fact::SpareReleased } else { Fact::SpareJoined });
         }
         self.notes = notes;
-        if placement.id().is_newer_than(self.layout_heard)
+        // A forced layout writes off the nodes that have reported a higher version. A live one will report it again.
+        let is_forced = placement.id() != self.layout() && placement.history().is_forced();
+        if is_forced
+            || placement.id().is_newer_than(self.layout_heard)
             || placement.id().founding != self.layout_heard.founding
         {
             self.layout_heard = placement.id();

@@ -135,8 +135,20 @@ impl Orders {
 /// Returns whether `node` has left the cluster but may still have data that the new replicas need.
 pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     let layout = placement.layout();
-    let is_in_force = placement.history().nodes().binary_search(&node).is_ok();
-    is_in_force && layout.member(node).is_none() && !layout.is_lost(node)
+    let is_in_force = || placement.history().layouts().iter().any(|layout| layout.member(node).is_some());
+    layout.member(node).is_none() && is_in_force() && !layout.is_lost(node)
+}
+
+/// Returns whether the change in progress may be waiting for a report from a node that is down. Other members may have
+/// received that report and ended the change, which their gossip does not show. Its leavers are then free to stop. If
+/// changes overlap, the other members may also have ended only the first one.
+pub fn awaits_silent_node(placement: &Placement, view: &ClusterView) -> bool {
+    let has_stopped = |node| is_awaited(node, placement) && !view.usable(node);
+    let is_unreported = |node| view.is_down(node) && view.standing(node).whole != placement.id();
+    placement.history().is_changing()
+        && (placement.history().layouts().len() > 2
+            || placement.oldest().layout().nodes().any(has_stopped)
+            || placement.fetchers().any(is_unreported))
 }
 
 /// Returns whether a change may be waiting for the news that a node has all its data under the layout `whole`: the node
@@ -482,8 +494,9 @@ fn ready(
 /// Returns a new member with a seat that none of `members` holds. A node that is still leaving gets its old seat back.
 fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
     let seat = placement.member(card.node).map_or(card.node, |former| former.seat);
-    let is_taken = members.iter().any(|member| member.seat == seat);
-    Member { seat: if is_taken { NodeId(card.birth) } else { seat }, ..described(card) }
+    let others = (0..members.len() as u64).map(|step| NodeId(card.birth.wrapping_add(step)));
+    let is_free = |seat: &NodeId| members.iter().all(|member| member.seat != *seat);
+    Member { seat: [seat].into_iter().chain(others).find(is_free).unwrap_or(seat), ..described(card) }
 }
 
 fn in_seat_of(member: &Member, card: &Card) -> Member {

@@ -37,7 +37,7 @@ const QUIET_ROUNDS: u8 = 4;
 #[derive(Clone, Debug, Hash)]
 pub struct Witness {
     runs: Runs,
-    /// The start of this generation, if the earlier ones were unreadable then.
+    /// The start of this generation, if the earlier ones were missing or unreadable then.
     blind_start: Option<Mark>,
     /// The log position of the note that holds `runs`; `None` if the note could not be written yet.
     recorded: Option<Position>,
@@ -95,9 +95,9 @@ impl Witness {
         disk: &mut dyn Disk,
     ) -> Witness {
         let runs = store.note::<Runs>(keyspace::RUNS, disk);
-        let blind_start =
-            runs.is_err().then(|| Mark { generation: identity.generation, position: store.appended() });
         let mut runs = runs.unwrap_or_default();
+        let start = Mark { generation: identity.generation, position: store.appended() };
+        let blind_start = runs.starts.is_empty().then_some(start);
         runs.begin(identity, store.appended());
         let ((from, to), mut marks) = (keyspace::marks_range(), SortedMap::new());
         let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, value| {

@@ -268,6 +268,12 @@ impl Coordinator {
         }
     }
 
+    /// Returns whether `node` is a new replica of the key that the read or write `op` is about.
+    pub fn is_new_replica(&self, node: NodeId, op: OpId, ctx: &Context) -> bool {
+        let slot = self.writes.slot_of(op).or_else(|| self.reads.slot_of(op));
+        slot.zip(ctx.placement).is_some_and(|(slot, placement)| placement.gains(node, slot))
+    }
+
     /// Handles the data or hints that a node returned for a read or write.
     pub fn on_fetched(
         &mut self,

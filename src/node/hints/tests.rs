@@ -1,7 +1,9 @@
 //! Tests of hinted hand-off.
 
 use super::*;
+use crate::base::limits::SIBLINGS_MERGED_MAX;
 use crate::base::sorted::SortedSet;
+use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::node::testing::{Bench, ME, written};
@@ -60,6 +62,36 @@ fn a_handoff_is_not_reported_as_slowed_while_clients_are_unaffected() {
         assert!(hints.index.is_moving());
     }
     assert!(!bench.out.facts.contains(&Fact::HandoffSlowed));
+}
+
+#[test]
+fn a_full_backlog_does_not_refuse_the_duplicate_of_a_waiting_hint() {
+    let mut bench = Bench::new(5);
+    bench.shared.config.limits.backlog_max = 1;
+    let (mut hints, key) = (hints(&mut bench), bench.key(false));
+    let target = bench.others(&key)[0];
+    (0..2).for_each(|_| keep(&mut hints, &mut bench, target, &key));
+    assert_eq!(bench.sent(), []);
+    assert_eq!(bench.sync(), [(PEER, Message::Hinted { op: OP, durable: true, beside: None })]);
+}
+
+#[test]
+fn hints_that_are_too_large_to_merge_are_not_sent() {
+    let mut bench = Bench::new(5);
+    let (mut hints, key) = (hints(&mut bench), bench.key(false));
+    for target in bench.others(&key).into_iter().take(2) {
+        let mut siblings = Siblings::default();
+        for epoch in 1..=SIBLINGS_MERGED_MAX as u32 {
+            siblings.write(Actor { node: target, epoch }, &Clock::EMPTY, WallTime(1), Some("v".into()));
+        }
+        bench.act(|replica, ctx| hints.on_hint((ME, NO_REPLY), target, &key, &siblings, replica, ctx));
+    }
+    bench.sync();
+    bench.act(|replica, ctx| hints.on_fetch(PEER, OP, &key, replica, ctx));
+    assert_eq!(
+        (hints.len(), bench.sent()),
+        (2, [(PEER, Message::Fetched { op: OP, held: Held::Refused })].into())
+    );
 }
 
 #[test]

@@ -68,7 +68,11 @@ impl Leavers {
     /// Records the nodes that have left since the layouts `before`.
     pub fn relocate(&mut self, before: &History, store: &mut Store, ctx: &mut Context) {
         let Some(after) = ctx.placement.map(Placement::history) else { return };
-        let is_lost = |history: &History, node| history.layouts().iter().any(|layout| layout.is_lost(node));
+        // A loss from before the node's latest admission no longer counts.
+        let is_lost = |history: &History, node| {
+            let newest_first = history.layouts().iter().rev();
+            newest_first.take_while(|layout| layout.member(node).is_none()).any(|layout| layout.is_lost(node))
+        };
         let has_joined = |node| before.layouts()[0].member(node).is_some();
         for node in before.nodes().into_iter().filter(|&node| node != ctx.me() && !is_lost(before, node)) {
             if is_lost(after, node) && has_joined(node) {

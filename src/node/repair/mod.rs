@@ -134,10 +134,27 @@ impl Repair {
         self.merkle.deliveries.round(ctx);
         self.merkle.listings.round(ctx.now.mono);
         self.sent_pages.round(ctx);
-        self.recount.round(replica, ctx);
-        self.table.round(replica, ctx);
+        self.repair_tables(replica, ctx);
         if self.compares_trees(replica, ctx) && !self.is_lagging {
             self.merkle.round(replica, ctx);
+        }
+    }
+
+    fn repair_tables(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        self.recount.round(replica, ctx);
+        if replica.store.engine.is_damaged() {
+            // A repair may lose keys that the sweep has compared, and a floor would then declare them deleted.
+            self.sweep.compare_again();
+        }
+        self.table.round(replica, ctx);
+    }
+
+    /// Advances the repair of a table. Once it has ended, the next table does not have to wait for a round.
+    pub fn advance_table(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let has_ended = self.table.file().is_some_and(|file| !replica.store.engine.is_suspect(file.number));
+        self.table.advance(&mut self.rebuild, replica, ctx);
+        if has_ended {
+            self.repair_tables(replica, ctx);
         }
     }
 
@@ -201,6 +218,11 @@ impl Repair {
         let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.batch());
         let compares = self.compares_trees(replica, ctx) && !self.merkle.deliveries.is_behind(from);
         if exchange.needs_trees() && !compares || is_opening && self.is_lagging {
+            return;
+        }
+        // Trees that omit unreadable or lost keys would match those of a replica that lacks the keys.
+        let is_partial = replica.store.exact_forest().is_none() || ctx.identity.loss().is_some();
+        if matches!(exchange, Exchange::Census { .. }) && is_partial {
             return;
         }
         // Only a list of slots is answered with a batch.

@@ -123,8 +123,11 @@ impl TableRepair {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
                 let is_awaited = || is_patient && self.may_pass && job.may_hold_last_copy(ctx);
-                if job.refetch.found().is_some()
-                    && (!job.is_answered(is_patient, replica, ctx) || is_awaited())
+                // It also retries if a key has too many versions, because a client may since have reconciled them.
+                if let Some(found) = job.refetch.found()
+                    && (!job.is_answered(is_patient, replica, ctx)
+                        || is_awaited()
+                        || !found.values().all(Siblings::is_valid))
                 {
                     self.task = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);

@@ -21,6 +21,9 @@
 //! deleted count, which only the tombstone cancels. Such an increment can belong to the new series, and if its
 //! coordinator has lost it, it may survive only in a hint that the first sweep did not wait for.
 //!
+//! So does a deleted register. A proposal that lost to the delete can belong to the new series too. If a late frame or
+//! a backup brings it back, only the floor of a later sweep can take the place of the tombstone's higher ballot.
+//!
 //! The floor also replaces the entries of old actors in a key's clock. A write applies the floor at no extra cost, but
 //! a key may never be written again. Keys with [long](crate::causal::clock::Clock::is_long) clocks therefore share the
 //! tombstones' index, and the sweep rewrites them. Short clocks are left alone: nearly every key that has been
@@ -73,9 +76,9 @@ pub struct Sweep {
     removes: u32,
     /// The time at which `removes` last rose.
     removes_since: Instant,
-    /// The series below which this node also removes the tombstones of counters.
-    removes_counters: u32,
-    /// The next value of `removes_counters`, and this node's series when the sweep for that value ended. Every node
+    /// The series below which this node also removes the tombstones of counters and registers.
+    swept_twice: u32,
+    /// The next value of `swept_twice`, and the members' newest series when the sweep for that value ended. Every node
     /// delivers its hints again before it completes the sweep of a later series.
     first_sweep: Option<(u32, u32)>,
     /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
@@ -111,7 +114,7 @@ impl Sweep {
             recorded: None,
             removes: 0,
             removes_since: now,
-            removes_counters: 0,
+            swept_twice: 0,
             first_sweep: None,
             next: None,
             has_removed: false,
@@ -232,9 +235,10 @@ impl Sweep {
             (self.removes, self.next, self.has_removed) = (least.known, Some(Vec::new()), false);
             (self.removes_since, self.waits_since) = (ctx.now.mono, ctx.now.mono);
             if let Some((swept, _)) = self.first_sweep.take_if(|(_, series)| *series < least.known) {
-                self.removes_counters = swept;
+                self.swept_twice = swept;
             }
-            self.first_sweep.get_or_insert((least.known, ctx.identity.series));
+            let others = placement.layout().nodes().map(|node| ctx.view.standing(node).sweep.series());
+            self.first_sweep.get_or_insert((least.known, others.fold(ctx.identity.series, u32::max)));
         }
         self.remove(replica, ctx);
     }
@@ -459,10 +463,10 @@ fn sweep_key(
     let series = sweep.removes.min(replica.store.floor_of(key));
     let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
     let is_recent = |at: WallTime| at > recent && at.0.saturating_sub(ctx.now.wall.0) < BOGUS_STAMP.0;
-    let counter_series = series.min(sweep.removes_counters);
+    let twice_swept = series.min(sweep.swept_twice);
     let (is_empty, is_old, is_deleted, can_shrink) = replica.store.look_at(key, ctx.disk, |held| {
-        let is_counter = held.parts().iter().any(TypedPart::is_of_counter);
-        let is_old = held.clock().is_before(if is_counter { counter_series } else { series })
+        let needs_two = held.ballot().is_some() || held.parts().iter().any(TypedPart::is_of_counter);
+        let is_old = held.clock().is_before(if needs_two { twice_swept } else { series })
             && !is_recent(held.last_coordinated())
             && !is_recent(held.last_stamp());
         // A tombstone that no floor can cover leaves the index, or it would keep the sweeps running for ever.
@@ -488,7 +492,7 @@ fn sweep_key(
             held.raise_floor(series);
         }
         let (is_shorter, has_dropped) =
-            (held.clock().len() < entries, held.sweep_deleted_counters(counter_series));
+            (held.clock().len() < entries, held.sweep_deleted_counters(twice_swept));
         if is_shorter || has_dropped {
             replica.store.save(key, before, &held, ctx.disk)?;
             rewritten = held.value_bytes();

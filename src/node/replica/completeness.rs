@@ -167,12 +167,13 @@ impl Completeness {
         owned_slots(ctx).filter(move |&slot| self.is_complete(slot, ctx))
     }
 
-    /// Returns the slots of a lost disk that `floor` covers although they are incomplete, for example because one
-    /// source has vouched for them while another is down. That floor may be the last evidence of a delete.
+    /// Returns the slots that `floor` covers although they are incomplete, for example because one source has vouched
+    /// for them while another is down, or because an abort has given them back. That floor may be the last evidence of
+    /// a delete.
     fn vouched_slots(&self, floor: &Floor, is_current: impl Fn(Slot) -> bool, ctx: &Context) -> Vec<Slot> {
         let is_vouched =
             |&slot: &Slot| floor.of(slot) > 0 && !self.is_complete(slot, ctx) && is_current(slot);
-        ctx.identity.loss().map(|_| owned_slots(ctx).filter(is_vouched).collect()).unwrap_or_default()
+        owned_slots(ctx).filter(is_vouched).collect()
     }
 
     /// Returns the slots that the present `floor` may cover under a new layout. A doubt does not count against a slot
@@ -242,7 +243,8 @@ impl Completeness {
                 && placement.has_same_replicas(before, slot)
                 && !placement.is_outdated(before.id(), slot)
         });
-        let is_kept = |slot| is_continuous && before.owns(me, slot) && !placement.gains(me, slot);
+        // The node removes a slot's data only once no layout in force gives it the slot.
+        let is_kept = |slot| is_continuous && before.owns(me, slot);
         let (complete, mut vouched) =
             (self.slots_under(&store.floor, ctx), self.vouched_slots(&store.floor, is_kept, ctx));
         // The floor's record must not outlive the data.

@@ -121,7 +121,7 @@ impl Replica {
         match merged {
             Ok(Merged { position, changed, beside, .. }) if op != NO_REPLY => {
                 ctx.out.facts.extend((!changed).then_some(Fact::DataKnown));
-                let is_complete = self.completeness.is_complete(slot_of(key), ctx);
+                let is_complete = ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx);
                 if early && is_complete && !beside.as_ref().is_some_and(|held| self.withholds(key, held)) {
                     ctx.send(from, Message::Stored { op, ack: Some(Ack::InMemory), beside: beside.clone() });
                 }
@@ -304,6 +304,11 @@ impl Replica {
         let is_full = self.queue.share(node) >= ctx.config.limits.backlog_max;
         ctx.out.facts.extend(is_full.then_some(Fact::BacklogFull));
         is_full
+    }
+
+    /// Returns whether the acknowledgement of `node`'s request `op` is waiting for the disk.
+    pub fn will_acknowledge(&self, node: NodeId, op: OpId) -> bool {
+        self.queue.will_acknowledge(node, op)
     }
 
     /// Returns the number of replies waiting for the disk.

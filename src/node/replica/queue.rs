@@ -51,11 +51,14 @@ impl DurableQueue {
         self.shares.get(&node).copied().unwrap_or(0)
     }
 
-    /// Returns whether the queue holds the acknowledgement of `node`'s write `op`.
+    /// Returns whether the queue holds the acknowledgement of `node`'s write or hint `op`.
     pub fn will_acknowledge(&self, node: NodeId, op: OpId) -> bool {
-        let mut replies = self.waiting.iter().filter(|(_, pending)| pending.to == node);
-        replies
-            .any(|(_, pending)| matches!(pending.reply, Message::Stored { op: queued, .. } if queued == op))
+        self.waiting.iter().any(|(_, Pending { to, reply })| match *reply {
+            Message::Stored { op: queued, .. } | Message::Hinted { op: queued, .. } => {
+                (*to, queued) == (node, op)
+            }
+            _ => false,
+        })
     }
 
     pub fn len(&self) -> usize {

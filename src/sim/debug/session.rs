@@ -268,6 +268,9 @@ impl Session {
             Edit::Epilogue if !epilogue::applies(self.world()) => {
                 Some("a run with more than 16 nodes, a casualty or a damaged disk has no epilogue")
             }
+            Edit::Epilogue if !has_recovered(self.world()) => {
+                Some("the cluster has not recovered, so this run has no epilogue")
+            }
             Edit::Epilogue => None,
             _ if self.is_over() => Some("the run has ended, so nothing is left to change: go back first"),
             Edit::Faults { .. } if is_calm => {

@@ -89,7 +89,21 @@ impl Chain {
         };
         let mut states = self.proposed.values().filter(holds);
         let first = states.next()?;
-        states.all(|other| origin(other) == origin(first)).then(|| first.clone())
+        let is_clear =
+            states.all(|other| origin(other) == origin(first)) && !self.may_be_reapplied(first, dot);
+        is_clear.then(|| first.clone())
+    }
+
+    /// Returns whether the proposer of `state` may have applied its requests again after a rival's proposal. The write
+    /// with `dot` may then lie in the middle of the new batch, where no proposal shows it.
+    fn may_be_reapplied(&self, state: &Siblings, dot: Dot) -> bool {
+        let Some(own) = origin(state) else { return false };
+        let later = self.proposed.range((Excluded(own), Unbounded));
+        later.skip_while(|(ballot, _)| ballot.node == own.node).any(|(ballot, next)| {
+            ballot.node == own.node
+                && origin(next) == Some(*ballot)
+                && next.versions().iter().any(|version| version.dot.counter > dot.counter)
+        })
     }
 
     /// Adds a chosen state. Returns whether it fits between its neighbours.

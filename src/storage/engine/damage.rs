@@ -19,6 +19,7 @@ use crate::storage::job::write::RepairInput;
 use crate::storage::levels::ManifestEdit;
 use crate::storage::manifest::CURRENT;
 use crate::storage::memtable::Memtable;
+use crate::storage::table::filter;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
@@ -151,7 +152,8 @@ impl Engine {
     /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must
     /// include all data that the other replicas store for keys in the suspect ranges. After the repair, keys in these
     /// ranges that are missing from `entries` read as absent, even if an older table contains them; otherwise, deleted
-    /// keys could reappear. Newer writes take precedence over `entries`.
+    /// keys could reappear. Keys that the table's filter rules out are exempt. Newer writes take precedence over
+    /// `entries`.
     ///
     /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The damaged blocks
     /// may have held the only copies of writes coordinated by this node, so the caller must ensure that the node does
@@ -202,8 +204,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a delete marker for every key in `ranges` that is stored in a table older than `table`. The damaged
-    /// blocks may have contained newer values or delete markers for these keys.
+    /// Returns a delete marker for every key in `ranges` that is stored in a table older than `table`, unless
+    /// the filter of `table` rules the key out. The damaged blocks may have contained newer values or delete markers.
     fn shadows(
         &mut self,
         level: u8,
@@ -221,11 +223,21 @@ impl Engine {
         let sources = older.map(|table| MergeSource::tables(Run::new(alloc::vec![table.clone()]))).collect();
         let mut merge = Merge::new(sources);
         let mut pages = Pages::new(disk, None);
-        let mut deletes = Memtable::new(0);
+        let mut keys = Vec::new();
         for range in ranges {
-            if let Err(error) = shadow(&mut merge, range, &mut pages, &mut deletes) {
+            if let Err(error) = collect_keys(&mut merge, range, &mut pages, &mut keys) {
                 self.note_damage([error], disk);
                 return Err(RepairError::Deeper);
+            }
+        }
+        let (mut pages, mut deletes) = (Pages::new(disk, Some(&mut self.cache)), Memtable::new(0));
+        let mut is_unreadable = false;
+        for key in keys {
+            let may_contain =
+                (!is_unreadable).then(|| pages.may_contain(table, filter::hash(&key)).ok()).flatten();
+            is_unreadable = may_contain.is_none();
+            if may_contain != Some(false) {
+                deletes.insert(&key, None);
             }
         }
         Ok(deletes)
@@ -280,19 +292,19 @@ impl Engine {
     }
 }
 
-/// Adds a delete marker to `deletes` for each key in `merge` that lies within `range`.
-fn shadow(
+/// Adds each key in `merge` that lies within `range` to `keys`.
+fn collect_keys(
     merge: &mut Merge,
     range: &KeyRange,
     pages: &mut Pages,
-    deletes: &mut Memtable,
+    keys: &mut Vec<Bytes>,
 ) -> Result<(), ReadError> {
     merge.seek(&range.first, pages)?;
     while let Some((key, _)) = merge.next(pages)? {
         if !range.contains(key) {
             break;
         }
-        deletes.insert(key, None);
+        keys.push(Bytes::new(key));
     }
     Ok(())
 }

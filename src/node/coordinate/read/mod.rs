@@ -30,7 +30,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted::OrderBy;
@@ -316,6 +316,10 @@ impl Reads {
         self.open.get(&op).map(|read| Errand::Read(read.asker))
     }
 
+    pub fn slot_of(&self, op: OpId) -> Option<Slot> {
+        self.open.get(&op).map(|read| slot_of(&read.key))
+    }
+
     /// Returns whether `op` is an in-flight read.
     pub fn began(&self, op: OpId) -> bool {
         self.open.contains_key(&op)
@@ -448,6 +452,7 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
             tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
             ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
         }
+        note_doubts(tally, route, ctx);
         let keeps = |node| absent.iter().any(|&target| ctx.view.keepers().keeps(node, target));
         let promoted =
             placement.replicas(slot).iter().filter(|&&node| keeps(node) && placement.gains(node, slot));
@@ -456,6 +461,19 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
         stand_in_for_vacant(tally, op, key, placement, ctx);
     }
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
+}
+
+/// Tells the tally which replicas may have missed writes whose hints are out of reach.
+fn note_doubts(tally: &mut ReadTally, &Route { placement, slot, .. }: &Route, ctx: &Context) {
+    let replicas = placement.replicas(slot);
+    let full = replicas.iter().copied().filter(|&node| !ctx.view.standing(node).load.has_space());
+    full.for_each(|node| tally.doubt(node));
+    let known = ctx.view.keepers();
+    for node in known.of(replicas.iter().copied()) {
+        if !ctx.responds(node) && !replicas.contains(&node) && placement.layout().member(node).is_some() {
+            tally.skip_keeper(|replica| known.keeps(node, replica));
+        }
+    }
 }
 
 /// Asks other nodes to stand in for replicas that will not respond in time, unless the remaining replicas can form a

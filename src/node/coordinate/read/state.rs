@@ -112,6 +112,7 @@ impl Read {
     pub fn set_goal(&mut self, ctx: &Context) -> PerReplica<NodeId> {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
+            && !self.awaits_undoubted()
             && let Some(merged) = self.merged.as_ref().filter(|merged| merged.clock().descends(&self.floor))
             && (!merged.is_empty() || self.tally.can_deny())
         {
@@ -136,6 +137,11 @@ impl Read {
         goal.sent.extend(behind.iter().copied());
         self.goal = Some(goal);
         behind
+    }
+
+    /// Returns whether the read waits for a replica beyond its quorum. It does so only if the wait ends in good time.
+    fn awaits_undoubted(&self) -> bool {
+        self.tally.awaits_undoubted() && self.late.since(self.started) <= self.consistency.timeout.divided(2)
     }
 
     /// Returns whether `node` lacks the key only because it is a new replica whose transfer has yet to deliver it.

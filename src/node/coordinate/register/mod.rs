@@ -39,7 +39,7 @@ use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::register::evictions::{EvictionBatch, Evictions};
 use crate::node::coordinate::register::hand::Hand;
 use crate::node::coordinate::register::round::{
-    Fate, ProposedChange, RegisterTask, Round, RoundPhase, with_replicas,
+    Fate, OwnCopy, ProposedChange, RegisterTask, Round, RoundPhase, with_replicas,
 };
 use crate::node::coordinate::route::Route;
 use crate::node::fact::Fact;
@@ -142,8 +142,9 @@ impl Registers {
     /// Starts a phase and sends the phase's query to each replica whose answer is not known yet.
     fn ask(&mut self, key: &Bytes, phase: RoundPhase, ctx: &mut Context) {
         let (Ok(mut poll), Some(round)) = (poll(key, ctx), self.rounds.get_mut(key)) else { return };
-        if let RoundPhase::Repeat(state) = &phase {
+        if let (RoundPhase::Repeat(state), RoundPhase::Look) = (&phase, &round.phase) {
             poll.inherit_votes(&round.poll, state);
+            round.own_copy = OwnCopy::expected(key, ctx);
         }
         self.questions.remove(&round.question);
         ctx.end_wait(round.question, round.late);
@@ -218,6 +219,7 @@ impl Registers {
     fn propose(&mut self, key: &Bytes, base: &Siblings, mut next: Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         let ballot = round.ballot;
+        round.own_copy = OwnCopy::expected(key, ctx);
         self.highest = self.highest.max(ballot.round);
         match base.accepted().filter(|_| next == *base) {
             Some(accepted) => next.accept(accepted.repeated(ballot)),
@@ -272,6 +274,9 @@ impl Registers {
         {
             *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
+        if node == ctx.me() && answer != RegisterAnswer::Accepted && round.own_copy == OwnCopy::Kept {
+            round.own_copy = OwnCopy::Missing;
+        }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);
     }
@@ -300,6 +305,11 @@ impl Registers {
                 }
                 None => {}
             },
+            RoundPhase::Repeat(_) | RoundPhase::Accept(_)
+                if round.poll.is_chosen() && round.own_copy == OwnCopy::Missing =>
+            {
+                self.confirm(key, ctx);
+            }
             RoundPhase::Repeat(state) if round.poll.is_chosen() => {
                 self.looked(key, &state.clone(), replica, ctx);
             }
@@ -316,6 +326,15 @@ impl Registers {
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
         }
+    }
+
+    /// Collects the votes for a chosen state again, because this node has no [copy](OwnCopy) of it.
+    fn confirm(&mut self, key: &Bytes, ctx: &mut Context) {
+        let Some(round) = self.rounds.get_mut(key) else { return };
+        round.own_copy = OwnCopy::Waived;
+        let (phase, earlier) = (round.phase.clone(), round.poll.clone());
+        self.ask(key, phase, ctx);
+        self.rounds.get_mut(key).into_iter().for_each(|round| round.poll.confirm(&earlier));
     }
 
     /// Resumes the rounds that may have been waiting for the time that a peer has just reported.

@@ -25,7 +25,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{ClusterId, NodeId, OpId};
+use crate::base::id::{ClusterId, NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted_queue::SortedQueue;
@@ -284,11 +284,8 @@ impl Writes {
         ctx.responses.earn();
         // An earlier attempt may have ended before its second round, and no replica reports data that this node has.
         let kind = kind(&request.command);
-        let missed = if numbered.again && kind == WriteKind::Plain && source == Source::Data {
-            numbered.siblings.missed_by(numbered.dot)
-        } else {
-            None
-        };
+        let is_plain_retry = numbered.again && kind == WriteKind::Plain && source == Source::Data;
+        let missed = is_plain_retry.then(|| numbered.siblings.missed_by(numbered.dot)).flatten();
         let write = Box::new(WriteOp {
             asker,
             consistency: *consistency,
@@ -309,6 +306,9 @@ impl Writes {
             tally,
             keepers: Vec::new(),
             forgetful: Vec::new(),
+            premature: Vec::new(),
+            is_plain_retry,
+            has_moved: false,
             is_hasty: false,
             is_held_back: false,
             beside: missed.map(Box::new),
@@ -417,7 +417,7 @@ impl Writes {
             };
             ctx.end_wait(op, write.late);
             write.tally = write.tally.moved(route.replicas(), demands);
-            write.is_held_back = false;
+            (write.is_held_back, write.has_moved) = (false, true);
             let source = write.source;
             self.send_out(op, write, replica, ctx);
             if source == Source::Data {
@@ -443,7 +443,12 @@ impl Writes {
             self.release(op, ctx);
         }
         let Some(write) = self.open.get_mut(&op) else { return ctx.fact(Fact::StoreLate) };
+        let is_gaining = || ctx.placement.is_some_and(|placement| placement.gains(node, write.slot));
         match ack {
+            // This may predate the node's transfer, and so omit the data that the write has to replace.
+            Some(Ack::OnNewDisk) if write.has_moved && write.kind == WriteKind::Plain && !is_gaining() => {
+                return;
+            }
             Some(ack) => {
                 if node != ctx.me() {
                     ctx.responses.writes.note(node, write.started, ctx.now.mono);
@@ -463,6 +468,11 @@ impl Writes {
             }
         }
         self.advance(op, replica, ctx);
+    }
+
+    /// Handles an acknowledgement that does not count, because a new replica has sent it without the layout.
+    pub fn on_premature(&mut self, op: OpId, node: NodeId, ctx: &mut Context) {
+        self.open.get_mut(&op).into_iter().for_each(|write| write.resend_once(op, node, ctx));
     }
 
     /// Records that a stand-in has stored or refused its hint.
@@ -678,6 +688,10 @@ impl Writes {
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
         self.open.get(&op).map(|write| Errand::Write(write.leader())).or_else(|| self.questions.errand(op))
+    }
+
+    pub fn slot_of(&self, op: OpId) -> Option<Slot> {
+        self.open.get(&op).map(|write| write.slot)
     }
 
     /// Returns whether a write is querying the other replicas of `key`.

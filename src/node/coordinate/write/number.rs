@@ -334,8 +334,8 @@ fn number<V: Value>(
     }
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
-        // A second round would revive the value if another replica knows that it has been replaced.
-        if seen.is_none() && !basis.has_asked() && before.missed_by(dot).is_some() {
+        // Only the replicas' full copies show whether a second round is due, and that it would undo no later write.
+        if seen.is_none() && !basis.has_asked() && before.holds(dot) {
             return Ok(None);
         }
         return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot)));
@@ -373,15 +373,15 @@ fn number<V: Value>(
     };
     note_overwritten(&mut siblings, request, ctx);
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
-    // Like a delete, a removal or a new expiry time may make the key grow.
-    let held = if request.command.adds_no_data() { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
-    check_bounds(&siblings, held, ctx).inspect_err(|why| {
-        ctx.out.facts.extend(match why {
-            Rejection::Actors { .. } => Some(Fact::ClockFull),
-            Rejection::Siblings { .. } | Rejection::Large { .. } => Some(Fact::KeyFull),
-            _ => None,
-        });
-    })?;
+    check_bounds(&siblings, tolerated_bytes(&request.command, before.value_bytes(), ctx), ctx).inspect_err(
+        |why| {
+            ctx.out.facts.extend(match why {
+                Rejection::Actors { .. } => Some(Fact::ClockFull),
+                Rejection::Siblings { .. } | Rejection::Large { .. } => Some(Fact::KeyFull),
+                _ => None,
+            });
+        },
+    )?;
     let seen = match &request.command {
         // Edits may replace versions that the client has not seen, so the context covers only the edits.
         Command::Edit { edits } => Clock::of_run(dot, edits.len()),
@@ -563,15 +563,28 @@ fn fits(seen: &Clock, held: &Clock) -> bool {
         return true;
     }
     let joined = held.joined(seen);
-    joined.entries().len() <= held.entries().len().max(ACTORS_MAX)
-        && joined.cloud().len() <= held.cloud().len().max(cloud_max)
+    // Beyond a limit, a context may bring nothing new, not even in exchange for what it absorbs.
+    (joined.entries().len() <= ACTORS_MAX || joined.entries().iter().all(|dot| held.names(dot.actor)))
+        && (joined.cloud().len() <= cloud_max || joined.cloud().iter().all(|&dot| held.covers(dot)))
 }
 
-/// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
-/// the write. A key may already be over the size limit because another node has a higher limit or because replicas have
-/// merged their data. A write to such a key is allowed as long as the key does not grow. A delete may make the key
-/// grow, because the record of a deleted counter is larger than the counter was.
-fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
+/// Returns the size that `command` may leave behind even if it exceeds the limit. A key that has `held` bytes may be
+/// over the limit already, because another node has a higher limit or because replicas have merged their data.
+fn tolerated_bytes(command: &Command, held: usize, ctx: &Context) -> usize {
+    // Like a delete, a removal or a new expiry time may make the key grow.
+    if command.adds_no_data() {
+        return SIBLINGS_MERGED_BYTES_MAX;
+    }
+    if matches!(command, Command::Delete { .. }) {
+        return held;
+    }
+    // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
+    held.min(2 * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
+}
+
+/// Rejects a result that mixes types, or exceeds both the per-key limits and the `tolerated` size. A delete may make
+/// the key grow, because the record of a deleted counter is larger than the counter was.
+fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
         // all parts of the key.
@@ -586,7 +599,7 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
     let max = siblings_bytes_max(ctx.config.value_max as usize);
     let allowed = || match siblings.is_deleted() {
         true => SIBLINGS_MERGED_BYTES_MAX,
-        false => (max + bookkeeping(siblings.parts()).min(max)).min(SIBLINGS_BYTES_MAX).max(held),
+        false => (max + bookkeeping(siblings.parts()).min(max)).min(SIBLINGS_BYTES_MAX).max(tolerated),
     };
     let bytes = siblings.value_bytes();
     if bytes > max && bytes > allowed() {
@@ -702,5 +715,30 @@ mod tests {
         (0..=ACTORS_MAX as u64)
             .for_each(|node| seen.claim(Dot { actor: Actor::of_life(NodeId(node), 0), counter: 1 }));
         assert!(!fits(&seen, &Clock::EMPTY) && fits(&seen, &seen));
+    }
+
+    /// Each replica could otherwise trade the same merged dots for new ones, and the next merge would multiply them.
+    #[test]
+    fn a_context_cannot_trade_the_dots_of_a_crowded_clock_for_others() {
+        let dots = |nodes: core::ops::Range<u64>, counter| {
+            nodes.map(move |node| Dot { actor: Actor::of_life(NodeId(node), 0), counter })
+        };
+        let (mut held, mut seen) = (Clock::EMPTY, Clock::EMPTY);
+        dots(0..400, 5).for_each(|dot| held.record(dot));
+        dots(0..400, 5).for_each(|dot| seen.claim(dot));
+        assert!(fits(&seen, &held));
+        dots(400..800, 5).for_each(|dot| seen.record(dot));
+        assert!(!fits(&seen, &held));
+    }
+
+    #[test]
+    fn only_a_removal_may_keep_more_than_twice_the_size_limit() {
+        let edit = |update| Command::Edit { edits: [Edit { field: Some("field".into()), update }].into() };
+        Bench::new(3).act(|_, ctx| {
+            let max = siblings_bytes_max(ctx.config.value_max as usize);
+            let tolerated = |update, held| tolerated_bytes(&edit(update), held, ctx);
+            assert_eq!([max + 1, 3 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 2 * max]);
+            assert!(tolerated(Update::Clear, 3 * max) >= 3 * max);
+        });
     }
 }

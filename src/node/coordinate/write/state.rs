@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{ClusterId, NodeId, RequestId, Slot, Zone};
+use crate::base::id::{ClusterId, NodeId, OpId, RequestId, Slot, Zone};
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -16,6 +16,7 @@ use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
+use crate::node::message::Message;
 use crate::node::request::Outcome;
 use crate::quorum::need::Knob;
 use crate::quorum::write::WriteTally;
@@ -50,6 +51,12 @@ pub struct WriteOp {
     pub keepers: Vec<NodeId>,
     /// The replicas that have the write but have lost earlier data from the key's slot.
     pub forgetful: Vec<NodeId>,
+    /// The new replicas that have acknowledged the write before they had the layout.
+    pub premature: Vec<NodeId>,
+    /// Whether this is the retry of a plain write whose first attempt this replica has recognised.
+    pub is_plain_retry: bool,
+    /// Whether the key's replicas have changed since the write began.
+    pub has_moved: bool,
     /// Whether the write has stopped waiting for nodes to report the versions that it does not cover.
     pub is_hasty: bool,
     /// Whether the write is held back from the other nodes until it is durable on this node.
@@ -125,17 +132,38 @@ impl WriteOp {
 
     /// Records the versions that a node already stores and that the write does not cover.
     pub fn note_beside(&mut self, beside: Option<&Siblings>) {
-        if let Some(beside) = beside {
+        if let Some(beside) = beside.filter(|beside| !self.would_undo(beside)) {
             self.beside.get_or_insert_default().merge(beside);
         }
     }
 
+    /// Resends the write after the first premature acknowledgement of `node`, which has requested the layout by then.
+    pub fn resend_once(&mut self, op: OpId, node: NodeId, ctx: &mut Context) {
+        if !self.premature.contains(&node) {
+            self.premature.push(node);
+            let (key, siblings) = (self.key.clone(), self.siblings.clone());
+            ctx.send(node, Message::Store { op, key, siblings, early: false });
+        }
+    }
+
+    /// Returns whether a retry's second round over a node's `report` might erase writes that came after the first
+    /// attempt.
+    fn would_undo(&self, report: &Siblings) -> bool {
+        let own = || self.siblings.versions().iter().find(|version| version.dot == self.dot);
+        // A report omits plain values, so only its parts can be shown to be older.
+        let is_new = |part: &TypedPart| !part.is_record() && !self.siblings.clock().covers(part.dot);
+        let is_older = || {
+            report.parts().iter().any(is_new)
+                && own().is_some_and(|own| report.last_stamp().max(self.siblings.last_stamp()) <= own.stamp)
+        };
+        self.is_plain_retry && report.clock().covers(self.dot) && !is_older()
+    }
+
     /// Returns the context token for the client.
     fn context(&self, cluster: ClusterId) -> Bytes {
-        // A plain write may cover the record of a deleted counter, which a coordinator that lacks it would erase.
-        let covers_record =
-            self.siblings.parts().iter().any(|part| part.is_of_counter() && self.seen.covers(part.dot));
-        match covers_record || matches!(self.kind, WriteKind::Count(_) | WriteKind::Edit) {
+        // The context may cover a deleted counter. A coordinator that lacks its record would erase the wrong amount.
+        let has_counter = self.siblings.parts().iter().any(TypedPart::is_of_counter);
+        match has_counter || matches!(self.kind, WriteKind::Count(_) | WriteKind::Edit) {
             true => context::seal_typed(cluster, &self.key, &self.seen),
             false => context::seal(cluster, &self.key, &self.seen),
         }

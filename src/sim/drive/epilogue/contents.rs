@@ -8,12 +8,14 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::rng::Stream;
 use crate::base::sorted::OrderBy;
+use crate::base::time::Instant;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::part::Holds;
 use crate::causal::types::view::{Leaf, View};
 use crate::node::request::Rejection;
 use crate::sim::report::story;
-use crate::sim::world::operation::{End, Kind, shown};
+use crate::sim::world::clock;
+use crate::sim::world::operation::{End, Kind, Operation, shown};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Contents {
@@ -22,6 +24,13 @@ pub enum Contents {
     Typed(View),
     /// Values of several types, which a read reports as a conflict.
     Mixed(Vec<Contents>),
+}
+
+/// A key's contents and the time at which they expire.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub contents: Contents,
+    pub until: Option<Instant>,
 }
 
 /// A write, and the contents that it must leave behind.
@@ -48,7 +57,7 @@ impl Contents {
     }
 
     /// Returns whether `end` is the correct response to a read of these contents.
-    pub fn are_read_as(&self, end: &End) -> bool {
+    fn are_read_as(&self, end: &End) -> bool {
         match (self, end) {
             (Contents::Strings(expected), End::Found { values, .. }) => {
                 let mut values = values.clone();
@@ -62,6 +71,36 @@ impl Contents {
     }
 }
 
+impl Entry {
+    /// A missing key has no expiry time.
+    fn new(contents: Contents, until: Option<Instant>) -> Entry {
+        Entry { until: until.filter(|_| contents != MISSING), contents }
+    }
+
+    pub fn of(held: &Siblings) -> Entry {
+        Entry::new(Contents::of(held), held.until().map(clock::virtual_time))
+    }
+
+    /// Returns the entry that `write` leaves behind, given its `contents` and the entry `before` the write.
+    pub fn after(write: &Operation, contents: Contents, before: Option<&Entry>) -> Entry {
+        let until = match write.kind {
+            Kind::Put | Kind::Expire => until_of(write),
+            _ => before.and_then(|before| before.until),
+        };
+        Entry::new(contents, until)
+    }
+
+    /// Returns whether `read` has received the correct response for this entry.
+    pub fn is_found_by(&self, read: &Operation) -> bool {
+        self.contents.are_read_as(&read.result) && until_of(read) == self.until
+    }
+}
+
+/// Returns the expiry time that an operation has set or found.
+pub fn until_of(operation: &Operation) -> Option<Instant> {
+    operation.lifetime.map(|lifetime| Instant(lifetime.sure_until_ns))
+}
+
 impl PlannedWrite {
     /// Draws a put or a delete, which must succeed whatever the key holds. No earlier write has used `fresh`.
     pub fn overwrite(fresh: &str, draws: &mut Stream) -> PlannedWrite {
@@ -70,6 +109,20 @@ impl PlannedWrite {
         }
         let result = Contents::Strings([fresh.into()].into());
         PlannedWrite { kind: Kind::Put, operand: Some(fresh.into()), result }
+    }
+
+    /// Draws a write that changes only the expiry time or only the value. Returns `None` if the key holds plain values
+    /// from before the epilogue, which a later delete may be hiding.
+    pub fn renewal(entry: &Entry, fresh: &str, draws: &mut Stream) -> Option<PlannedWrite> {
+        match entry.contents {
+            Contents::Mixed(_) => None,
+            Contents::Strings(_) if entry.until.is_none() => None,
+            Contents::Strings(_) if draws.below(2) == 0 => {
+                let result = Contents::Strings([fresh.into()].into());
+                Some(PlannedWrite { kind: Kind::KeepTtl, operand: Some(fresh.into()), result })
+            }
+            _ => Some(PlannedWrite { kind: Kind::Expire, operand: None, result: entry.contents.clone() }),
+        }
     }
 
     /// Draws an edit of a counter, set or hash. Returns `None` if the key holds something else.
@@ -127,6 +180,17 @@ fn edit_hash(
     fields.extend(leaf.map(|leaf| (name.into(), leaf)));
     fields.order_by(|one, other| one.0.cmp(&other.0));
     (kind, operand.as_str().into(), View::Map(fields))
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.contents, lasting(self.until))
+    }
+}
+
+/// Returns the words that add an expiry time to the description of a value.
+pub fn lasting(until: Option<Instant>) -> String {
+    until.map_or_else(String::new, |until| format!(" until {until}"))
 }
 
 impl fmt::Display for Contents {

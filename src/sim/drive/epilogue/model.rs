@@ -14,7 +14,7 @@ use crate::node::consistency::Consistency;
 use crate::node::fact::Fact;
 use crate::node::request::Rejection;
 use crate::sim::drive::casualty::survivors;
-use crate::sim::drive::epilogue::contents::{Contents, PlannedWrite};
+use crate::sim::drive::epilogue::contents::{Contents, Entry, PlannedWrite, lasting, until_of};
 use crate::sim::drive::service;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -30,13 +30,13 @@ const KEYS_MAX: usize = 200;
 const KEYS_VISITED: usize = 8;
 /// The timeout of each request. It is long enough for the slowest disks and links that a world may have.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The lifetime of a value under a key for which the client would otherwise draw a short one.
+/// The lifetime that the client sets. It outlasts any epilogue, so that no result depends on a clock.
 const LIFETIME: Duration = Duration::from_secs(365 * 86_400);
 
 #[derive(Clone, Debug, Default)]
 pub struct Model {
-    /// The contents of each key, or `None` while they depend on an expiry time or an unknown outcome.
-    keys: SortedMap<Bytes, Option<Contents>>,
+    /// The entry of each key, or `None` while it depends on an unknown outcome or on an expiry time that the run set.
+    keys: SortedMap<Bytes, Option<Entry>>,
     /// The results that the writes of the current visit must have.
     planned: SortedMap<Bytes, Contents>,
     /// The part of the history that the current visit will fill.
@@ -63,14 +63,14 @@ impl Model {
         model.find_copy(world, |_, key, held| {
             let expires =
                 held.until().is_some() || held.versions().iter().any(|it| held.version_until(it).is_some());
-            found.entry(key.clone()).or_insert_with(|| (!expires).then(|| Contents::of(held)));
+            found.entry(key.clone()).or_insert_with(|| (!expires).then(|| Entry::of(held)));
             None
         });
         model.keys = found;
         model
     }
 
-    /// Shows `examine` each replica's copy of each key, until it returns a finding.
+    /// Shows `examine` each replica's copy of each key, until it returns a finding or a copy is unreadable.
     fn find_copy(
         &self,
         world: &World,
@@ -79,14 +79,20 @@ impl Model {
         survivors(world).find_map(|(host, node)| {
             let mut reader = node.reader(&world.hosts()[host].disk);
             let mut own = self.keys.keys().filter(|key| node.replicas(key).contains(&node.id()));
-            own.find_map(|key| examine(host, key, &reader.read(key).ok()?))
+            own.find_map(|key| match reader.read(key) {
+                Ok(held) => examine(host, key, &held),
+                Err(_) => {
+                    let text = format!("n{} cannot read its copy of {}", host + 1, key.escape_ascii());
+                    Some(Finding::new("unreadable", text).key(key).on_host(host).at(world.now()))
+                }
+            })
         })
     }
 
     /// Returns the first copy of a key that differs from the model.
     pub fn first_difference(&self, world: &World) -> Option<Finding> {
         self.find_copy(world, |host, key, held| {
-            let (expected, found) = (self.keys[key].as_ref()?, Contents::of(held));
+            let (expected, found) = (self.keys[key].as_ref()?, Entry::of(held));
             (found != *expected).then(|| {
                 let text =
                     format!("n{} has {found} for {} instead of {expected}", host + 1, key.escape_ascii());
@@ -104,7 +110,9 @@ impl Model {
         for key in choose(self.keys.keys(), KEYS_VISITED, seed) {
             let draws = &mut Stream::new(seed, "epilogue.key", checksum(0, &key));
             let (write, context) = self.plan(&key, strong.cover(&key), &format!("epilogue{number}"), draws);
-            let lasts = (write.kind == Kind::Put && is_expiring(&key, &strong)).then_some(LIFETIME);
+            // The client would otherwise draw a short lifetime for a put to an expiring key.
+            let expires = draws.below(3) > 0 || write.kind == Kind::Put && is_expiring(&key, &strong);
+            let lasts = (expires && matches!(write.kind, Kind::Put | Kind::Expire)).then_some(LIFETIME);
             let steps =
                 [(Kind::Get, None, None), (write.kind, write.operand, lasts), (Kind::Get, None, None)];
             script.extend(steps.map(|(kind, value, expires)| {
@@ -128,12 +136,17 @@ impl Model {
 
     /// Draws a write to `key`, and the context that it carries. No earlier write has used the value `fresh`.
     fn plan(&self, key: &Bytes, is_strong: bool, fresh: &str, draws: &mut Stream) -> (PlannedWrite, Carried) {
-        let editable = self.keys[key].as_ref().filter(|_| draws.below(3) > 0 && !is_strong);
-        if let Some(edit) = editable.and_then(|contents| PlannedWrite::edit(contents, fresh, draws)) {
+        let entry = self.keys[key].as_ref();
+        let edit = entry.and_then(|entry| match draws.below(4) {
+            0 => PlannedWrite::renewal(entry, fresh, draws),
+            1 | 2 if !is_strong => PlannedWrite::edit(&entry.contents, fresh, draws),
+            _ => None,
+        });
+        if let Some(edit) = edit {
             return (edit, Carried::Nothing);
         }
         let write = PlannedWrite::overwrite(fresh, draws);
-        let has_context = match &self.keys[key] {
+        let has_context = match entry.map(|entry| &entry.contents) {
             // A sweep may change the revision of a deleted register at any time.
             Some(Contents::Strings(values)) => !values.is_empty() || !is_strong,
             Some(Contents::Typed(_)) => true,
@@ -161,20 +174,22 @@ impl Model {
         let Operation { key, result, context, .. } = operation;
         let found = |kind, text| Some(Finding::new(kind, text).by(operation));
         match (self.keys.get_mut(key)?, result) {
-            (contents, _) if operation.is_write() && result.class() == Class::Ok => {
+            (entry, _) if operation.is_write() && result.class() == Class::Ok => {
                 // After a failed read, the write has an empty context and adds a sibling.
                 let is_predictable = context.as_ref().is_none_or(|context| !context.is_empty());
-                *contents = self.planned.remove(key).filter(|_| is_predictable);
+                let contents = self.planned.remove(key).filter(|_| is_predictable);
+                *entry = contents.map(|contents| Entry::after(operation, contents, entry.as_ref()));
                 None
             }
-            (Some(contents), _) if !operation.is_write() && contents.are_read_as(result) => None,
-            (Some(contents), End::Found { .. }) => {
-                found("misread", format!("{operation} {} instead of {contents}", story::result(result)))
+            (Some(entry), _) if !operation.is_write() && entry.is_found_by(operation) => None,
+            (Some(entry), End::Found { .. }) => {
+                let (result, until) = (story::result(result), lasting(until_of(operation)));
+                found("misread", format!("{operation} {result}{until} instead of {entry}"))
             }
             (None, End::Found { .. } | End::Rejected(Some(Rejection::Type { .. }))) => None,
             (_, End::Rejected(Some(Rejection::Large { .. }))) if operation.kind.is_edit() => None,
-            (contents, End::Rejected(_) | End::Unknown) if was_overloaded => {
-                contents.take_if(|_| *result == End::Unknown);
+            (entry, End::Rejected(_) | End::Unknown) if was_overloaded => {
+                entry.take_if(|_| *result == End::Unknown);
                 None
             }
             _ => found("unserved", format!("{operation} failed: {}", story::result(result))),
