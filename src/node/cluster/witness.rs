@@ -183,10 +183,22 @@ impl Witness {
         if self.recorded.is_none() && !store.engine.is_full() {
             self.record(store, disk);
         }
+        if store.engine.is_damaged() && !store.engine.is_full() {
+            self.replace_unreadable(store, disk);
+        }
         self.waited += u8::from(!self.unsaved.is_empty());
         if self.waited >= QUIET_ROUNDS {
             self.save(store, disk);
         }
+    }
+
+    /// Writes the notes in damaged blocks again, because the repair of their table would drop them.
+    fn replace_unreadable(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        if store.note::<Runs>(keyspace::RUNS, disk).is_err() {
+            self.record(store, disk);
+        }
+        self.unsaved
+            .extend(self.marks.keys().filter(|&&node| stored_mark(node, store, disk).is_none()).copied());
     }
 
     /// Writes the new marks to the log. If a write fails, a later call retries it.

@@ -20,6 +20,7 @@
 pub(super) mod edits;
 mod elements;
 mod removals;
+mod sums;
 
 use std::format;
 use std::vec::Vec;
@@ -38,6 +39,7 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::check::types::edits::{Edit, Edits, Known, Shown};
 use crate::sim::judge::check::types::elements::Elements;
 use crate::sim::judge::check::types::removals::Removals;
+use crate::sim::judge::check::types::sums::Sums;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{self, End, Kind, Operation};
 
@@ -164,25 +166,9 @@ impl Edits<'_> {
         tried_max: usize,
         found: &mut dyn FnMut(Finding),
     ) {
-        let of = |wanted: Known| {
-            let steps = self.of_kind(Kind::Incr).filter(|step| known(step) == wanted);
-            steps.map(Edit::step).collect::<Vec<i64>>()
-        };
-        let (sure, mut maybe) = (of(Known::Yes), of(Known::Maybe));
-        let least: i64 = sure.iter().sum();
-        let twice = self.of_kind(Kind::Incr).filter(|step| step.is_forgotten && known(step) != Known::No);
-        maybe.extend(twice.flat_map(|step| std::iter::repeat_n(step.step(), step.tries as usize - 1)));
-        let missing = sum - least;
-        let low: i64 = maybe.iter().filter(|step| **step < 0).sum();
-        let high: i64 = maybe.iter().filter(|step| **step > 0).sum();
-        let explained =
-            (low..=high).contains(&missing) && (maybe.len() > tried_max || sums(&maybe).contains(&missing));
-        if !explained {
-            let maybe = maybe.len();
-            let text = format!(
-                "{sum}: {least} is certain, and no subset of the uncertain increments ({maybe}) adds up to the rest"
-            );
-            found(Finding::new("wrong-sum", text));
+        let sums = Sums::of(self.of_kind(Kind::Incr), known, tried_max);
+        if !sums.contains(sum) {
+            found(sums.mismatch(&format!("{sum}")));
         }
     }
 
@@ -240,16 +226,6 @@ impl Edit<'_> {
         let removed = |(dot, _, removed): (Dot, &Operation, i64)| removed > 0 && clock.covers(dot);
         self.kind == Kind::Srem && self.acknowledged.is_some_and(removed)
     }
-}
-
-/// Returns the sum of each subset of `steps`.
-fn sums(steps: &[i64]) -> SortedSet<i64> {
-    let mut sums = SortedSet::from([0]);
-    for step in steps {
-        let with: Vec<i64> = sums.iter().map(|sum| sum + step).collect();
-        sums.extend(with);
-    }
-    sums
 }
 
 #[cfg(test)]

@@ -173,5 +173,7 @@ fn confirms_expiry(it: &Transcript, round: &RoundTrip, node: &Subject) -> Option
         || node.may_suffer(FaultKind::Clock)
         || node.may_suffer(FaultKind::Full);
     let deed = format!("deleted {key:?} as expired, although {absent} had not confirmed its expiry time");
-    (!may_hurry).then(|| node.finding("expiry-unconfirmed", Some(key), &deed).on([absent]))
+    // The fact does not name its key, and a timer may end the read of another key in the same step.
+    let is_deleted = || node.load(key).is_some_and(|held| held.holds_all().is_empty());
+    (!may_hurry && is_deleted()).then(|| node.finding("expiry-unconfirmed", Some(key), &deed).on([absent]))
 }

@@ -11,7 +11,7 @@ use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::part::RECENT_MAX;
-use crate::sim::world::operation::{Class, End, Kind, Operation};
+use crate::sim::world::operation::{Class, End, Kind, Operation, number};
 
 /// An edit request and all of its attempts.
 pub struct Edit<'a> {
@@ -72,9 +72,10 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Returns the amount by which this edit increments a counter or a field.
     pub fn step(&self) -> i64 {
-        let text = self.value.and_then(|value| core::str::from_utf8(value).ok());
-        text.and_then(|text| text.parse().ok()).unwrap_or(0)
+        let amount = self.value.and_then(|value| value.rsplit(|&byte| byte == b'=').next());
+        amount.and_then(number).unwrap_or(0)
     }
 
     /// Returns whether this removal of a member or field may have undone `add`, which inserted it.

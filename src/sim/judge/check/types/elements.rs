@@ -1,13 +1,17 @@
 //! The rules for hashes, and for edited keys that have been overwritten or given a lifetime.
 //!
 //! Apart from numbers, which may be sums, a read returns only words that a write has supplied and that no delete or put
-//! has removed. A set or hash lacks an element only if a removal or an expiry may have taken it away.
+//! has removed. A set or hash lacks an element only if a removal or an expiry may have taken it away. A sum consists of
+//! at most one assigned number and of increments, including each one that nothing may have removed.
 
 use std::format;
+use std::string::String;
 use std::vec::Vec;
 
+use super::MAYBE_DELETED_MAX;
 use super::edits::{Edit, Edits, Known, Shown};
 use super::removals::Removals;
+use super::sums::Sums;
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::sorted::{SortedMap, SortedSet};
@@ -70,6 +74,7 @@ impl<'a> Elements<'a> {
                 found(Finding::new("stray-element", text));
             }
         }
+        self.judge_sums(key, values, (shown, &removals), stands, found);
         let Some(names) = names(key, values, shown) else { return };
         for (name, Element { adds, removes, .. }) in self.0.iter().filter(|(name, _)| !names.contains(*name))
         {
@@ -82,6 +87,66 @@ impl<'a> Elements<'a> {
             }
         }
     }
+
+    /// Checks the counters among `values`: either the key itself, or fields that have been incremented. `stands` returns
+    /// whether the reader may still see the value of a put or an assignment.
+    fn judge_sums(
+        &self,
+        key: &Edits,
+        values: &[Bytes],
+        (shown, removals): (&Shown, &Removals),
+        stands: impl Fn(&&Edit) -> bool,
+        found: &mut dyn FnMut(Finding),
+    ) {
+        let may_expire = may_expire(key, shown);
+        let mut judge = |name: Option<&[u8]>, text: &[u8], writes: &[&Edit]| {
+            let steps =
+                || writes.iter().copied().filter(|edit| matches!(edit.kind, Kind::Incr | Kind::Hincr));
+            // The `linearizable` check covers registers.
+            let Some(value) = number(text).filter(|_| steps().any(|step| !step.first.is_strong)) else {
+                return;
+            };
+            let resets = writes.iter().filter(|edit| matches!(edit.kind, Kind::Hset | Kind::Hdel));
+            let reset =
+                resets.filter(|it| it.known(shown.clock, shown.end) != Known::No).map(|it| it.ended()).max();
+            let known = |step: &Edit| match removals.leave(step, shown) {
+                Known::Yes if may_expire || reset >= Some(step.start) => Known::Maybe,
+                known => known,
+            };
+            let sums = Sums::of(steps(), known, MAYBE_DELETED_MAX);
+            let fits = |base: i64| sums.contains(value.saturating_sub(base));
+            if !fits(0) && !writes.iter().rev().any(|it| assigned(it, name).is_some_and(fits) && stands(it)) {
+                let field = name.map_or_else(String::new, |name| format!("{}=", name.escape_ascii()));
+                found(sums.mismatch(&format!("{field}{value}, with or without an assigned number")));
+            }
+        };
+        if let [only] = values {
+            let writes: Vec<&Edit> =
+                key.edits.iter().filter(|edit| !OF_HASHES.contains(&edit.kind)).collect();
+            if !writes.iter().any(|edit| edit.kind == Kind::Sadd && edit.value == Some(only)) {
+                judge(None, only, &writes);
+            }
+        }
+        for pair in values.chunks_exact(2) {
+            let Some(Element { adds, removes, .. }) = self.0.get(&pair[0][..]) else { continue };
+            let writes = adds.iter().chain(removes).copied().filter(|edit| OF_HASHES.contains(&edit.kind));
+            judge(Some(&pair[0]), &pair[1], &writes.collect::<Vec<_>>());
+        }
+    }
+}
+
+/// Returns the number that `edit` assigns to the field `name`, or to the key itself.
+fn assigned(edit: &Edit, name: Option<&[u8]>) -> Option<i64> {
+    match edit.kind {
+        Kind::Put | Kind::KeepTtl => number(edit.value?),
+        Kind::Hset => number(fields(edit.value?).find(|&(field, _)| Some(field) == name)?.1),
+        _ => None,
+    }
+}
+
+fn may_expire(key: &Edits, shown: &Shown) -> bool {
+    let mut begun = key.edits.iter().filter(|edit| edit.tries > 0 && edit.start <= shown.end);
+    begun.any(|edit| edit.first.lifetime.is_some_and(|it| it.sure_until_ns <= shown.end.0))
 }
 
 /// Returns whether `put` is a put that the reader knows to have been replaced.
@@ -109,8 +174,6 @@ fn names<'a>(key: &Edits, values: &'a [Bytes], shown: &Shown) -> Option<SortedSe
     let begun = || key.edits.iter().filter(|edit| edit.tries > 0 && edit.start <= shown.end);
     let has_only =
         |kinds: &[Kind]| begun().all(|edit| kinds.contains(&edit.kind) || !edit.kind.has_operand());
-    let may_expire =
-        begun().any(|edit| edit.first.lifetime.is_some_and(|it| it.sure_until_ns <= shown.end.0));
     let stride = if has_only(&OF_SETS) { 1 } else { has_only(&OF_HASHES).then_some(2)? };
-    (!may_expire).then(|| values.iter().step_by(stride).map(|name| &name[..]).collect())
+    (!may_expire(key, shown)).then(|| values.iter().step_by(stride).map(|name| &name[..]).collect())
 }

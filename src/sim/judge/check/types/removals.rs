@@ -30,8 +30,7 @@ impl Removals {
             if known == Known::No {
                 continue;
             }
-            // An attempt without a response may take effect at any later time.
-            let ended = write.first.end.filter(|_| write.is_single()).or(Some(Instant(u64::MAX)));
+            let ended = Some(write.ended());
             all.ended = all.ended.max(ended);
             match write.replaced(cluster) {
                 Some(replaced) if known == Known::Yes => all.sure.join(replaced),
@@ -60,6 +59,11 @@ impl Removals {
 }
 
 impl Edit<'_> {
+    /// Returns the time by which this write has taken effect. An attempt without a response may do so at any time.
+    pub(super) fn ended(&self) -> Instant {
+        self.first.end.filter(|_| self.is_single()).unwrap_or(Instant(u64::MAX))
+    }
+
     /// Returns whether the first attempt was acknowledged and no other followed.
     fn is_single(&self) -> bool {
         matches!(self.first.result, End::Written { rounds, .. } if self.tries == 1 + u32::from(rounds > 1))
