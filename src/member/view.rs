@@ -642,7 +642,13 @@ impl ClusterView {
         }
         (self.heard, self.deaf_rounds) = (true, 0);
         for news in gossip.others.iter().chain([&gossip.sender]) {
-            changes.extend(self.hear(news, now));
+            // A lone observer cannot declare a node down, so it describes a dead one for as long as it is cut off. The
+            // old heartbeat would pass for a sign of life, and the node would be admitted.
+            let node = news.card.node;
+            let is_stranger = node != from && self.card(node).is_none() && !self.unheard.contains(&node);
+            if !(is_stranger && gossip.accusations.iter().any(|it| it.accused == node)) {
+                changes.extend(self.hear(news, now));
+            }
         }
         self.note_repeated_heartbeat(&gossip.sender, now);
         for accusation in &gossip.accusations {

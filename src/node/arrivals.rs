@@ -79,6 +79,14 @@ impl Arrivals {
         }
     }
 
+    /// Makes room for the generations of a peer that the cluster has forgotten. If it returns with an empty disk, its
+    /// generations start over, and would be evicted as they arrive. The highest one stays, as it may still be running.
+    pub fn forget(&mut self, node: NodeId) {
+        if let Some(generations) = self.peers.get_mut(&node) {
+            keep_last(generations, 1);
+        }
+    }
+
     /// Evicts the writes that predate the previous call, so that only a busy peer occupies much memory. A sender first
     /// resends a write within a fraction of a second.
     pub fn trim(&mut self) {

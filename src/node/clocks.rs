@@ -63,8 +63,12 @@ struct TimeReply {
 impl TimeReply {
     /// Returns the time closest to this node's that the peer's clock may show now.
     fn closest(&self, now: Now) -> WallTime {
-        let if_read_at = |at| WallTime(self.wall.0.saturating_add(now.mono.since(at).0));
-        now.wall.min(if_read_at(self.asked)).max(if_read_at(self.arrived.mono))
+        now.wall.min(self.if_read_at(self.asked, now)).max(self.if_read_at(self.arrived.mono, now))
+    }
+
+    /// Returns the time that the peer's clock shows now, if the peer read it at the moment `at`.
+    fn if_read_at(&self, at: Instant, now: Now) -> WallTime {
+        WallTime(self.wall.0.saturating_add(now.mono.since(at).0))
     }
 }
 
@@ -228,7 +232,8 @@ impl PeerClocks {
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
         self.correction = best.map(|(_, agreed)| ClockCorrection { measured: now, agreed });
         let own = self.corrected(now);
-        let reached = self.replies.iter().map(|reply| reply.closest(own));
+        // The result is kept for ever, so a reply that waited for a paused peer must not get the benefit of the doubt.
+        let reached = self.replies.iter().map(|reply| reply.if_read_at(reply.arrived.mono, now));
         let latest = reached.chain(self.shared.map(|shared| without_jump(shared, now))).max();
         self.shared = latest.map(|latest| Now { wall: latest.min(own.wall), ..now });
     }
@@ -383,8 +388,8 @@ mod tests {
             voted(&mut clocks, now);
             clocks.confirmed(&config, now).0 / SECOND
         };
-        let times = [&[][..], &[100], &[100, 496], &[900]].map(|times| confirmed(times, at(22, 510)));
-        assert_eq!(times, [0, 115, 510, 510]);
+        let times = [&[][..], &[100], &[100, 498], &[900]].map(|times| confirmed(times, at(22, 510)));
+        assert_eq!(times, [0, 113, 510, 510]);
         assert_eq!([100, 900].map(|jumped| confirmed(&[500], at(12, jumped))), [100, 503]);
     }
 

@@ -79,7 +79,7 @@ facts! {
     /// A node with a stale layout sent a request to the wrong replicas and received the newest layout instead of a
     /// reply.
     OutdatedRefused = "outdated_refused",
-    /// The layout changed mid-request, so the request was redirected to the new replicas.
+    /// The layout or a replica's disk changed mid-request, so the request was sent to the replicas again.
     RequestMoved = "request_moved",
     /// A node forwarded a write to a replica of the key.
     RequestForwarded = "request_forwarded",

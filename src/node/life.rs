@@ -3,10 +3,11 @@
 
 use crate::base::id::{Generation, NodeId};
 use crate::disk::{Disk, DiskError};
-use crate::member::gossip::Gossip;
+use crate::member::gossip::{Card, Gossip};
+use crate::member::view::Change;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::testimony::Testimony;
-use crate::node::context::Shared;
+use crate::node::context::{Context, Shared};
 use crate::node::duplicate::Encounter;
 use crate::node::fact::Fact;
 use crate::node::identity;
@@ -100,7 +101,8 @@ pub fn on_gossip(
     if cluster.view().is_told_of(gossip) {
         at.replica.numbering.confirm_by_gossip(from, gossip.layout);
     }
-    cluster.on_gossip(sender, gossip, &mut shared.rng, env);
+    let changes = cluster.on_gossip(sender, gossip, &mut shared.rng, env);
+    note_new_disks(gossip, &changes, at, &mut shared.context(cluster.view(), cluster.placement(), env));
     if gossip.answers(shared.identity.node) {
         shared.responses.note_reached(from, sender.generation);
         shared.responses.idle.note_reply(from, None, prompt(shared.config.consistency.timeout), env.now.mono);
@@ -120,6 +122,23 @@ pub fn on_gossip(
         shared.context(cluster.view(), cluster.placement(), env).ask_for_time(&[from]);
     }
     Ok(())
+}
+
+/// Handles what `gossip` reveals about new disks, either those of other members or this node's own. Passing on the news
+/// of a disk promises that [the answers of its predecessor](crate::node::repair::old_answers) no longer count.
+fn note_new_disks(gossip: &Gossip, changes: &[Change], at: &mut Mechanisms, ctx: &mut Context) {
+    for change in changes {
+        if let Change::Joined(card) = change
+            && ctx.placement.and_then(|it| it.member(card.node)).is_some_and(|it| it.birth != card.birth)
+        {
+            at.coordinator.forget_answers(card.node, &mut at.replica, ctx);
+        }
+    }
+    let is_own = |card: &Card| card.node == ctx.me() && card.generation == ctx.identity.generation;
+    let is_informed = ctx.identity.loss().is_some() && gossip.others.iter().any(|news| is_own(&news.card));
+    if is_informed && at.repair.rebuild.old_answers.note_informed(gossip.sender.card.node) {
+        at.repair.rebuild.ask(&at.replica, ctx);
+    }
 }
 
 /// Starts a new incarnation with a generation above `known`, because this node's disk may be missing acknowledged

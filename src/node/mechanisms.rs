@@ -67,7 +67,7 @@ impl Mechanisms {
             return;
         }
         observe(sender, &message, ctx);
-        if self.undoes_query(&message) {
+        if self.undoes_query(&message) || is_overtaken_write(sender, &message, ctx) {
             return;
         }
         let (sweep, store) = (&mut self.repair.sweep, &mut self.replica.store);
@@ -405,6 +405,14 @@ fn is_outdated(sender: Sender, message: &Message, me: NodeId, placement: &Placem
     }
 }
 
+/// Returns whether `message` is a write from before its sender's restart, and the new run may already have
+/// [asked](crate::node::coordinate::write::ask) for its own writes. Its next dot would cover this write unseen, so a
+/// merge would only remove the data that the write replaces.
+fn is_overtaken_write(sender: Sender, message: &Message, ctx: &Context) -> bool {
+    matches!(message, Message::Store { .. })
+        && ctx.responses.is_overtaken(sender.node, sender.generation, ctx.now.mono)
+}
+
 /// Returns whether handling `message` could mix this node's data with the sender's.
 fn exposes_data(message: &Message) -> bool {
     matches!(
@@ -431,6 +439,11 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
         ctx.responses.note_reached(sender.node, sender.generation);
         let limit = prompt(ctx.config.consistency.timeout);
         ctx.responses.idle.note_reply(sender.node, Some(op), limit, ctx.now.mono);
+    }
+    let is_announced = || ctx.view.generation(sender.node) == Some(sender.generation);
+    if matches!(message, Message::Fetch { .. }) && !is_announced() {
+        let now = ctx.now.mono;
+        ctx.responses.note_unannounced(sender.node, sender.generation, now, now + ctx.config.suspect_after);
     }
     if message.is_response() {
         ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);

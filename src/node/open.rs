@@ -161,10 +161,11 @@ fn found(recovery: &Recovery, identity: &Identity) -> impl Iterator<Item = Fact>
 }
 
 /// Advances the on-disk identity to its next generation. A full disk does not prevent a node from starting and serving
-/// reads, because deleting the reserve file makes room for the identity file.
+/// reads, because deleting the reserve file, or the output of an unfinished job that has taken its space, makes room
+/// for the identity file.
 fn take_identity(config: &Config, rng: &mut Stream, env: &mut Env) -> Result<Identity, IdentityError> {
     match identity::take(config.cluster, config.node, rng, env.disk) {
-        Err(IdentityError::Disk(DiskError::Full)) if storage::release_reserve(env.disk) => {
+        Err(IdentityError::Disk(DiskError::Full)) if storage::make_room(env.disk) => {
             env.out.facts.push(Fact::StartedFull);
             identity::take(config.cluster, config.node, rng, env.disk)
         }

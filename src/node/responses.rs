@@ -73,6 +73,8 @@ pub struct Responses {
     silent: SortedMap<NodeId, Silence>,
     /// The latest unanswered probe of each node, and when it was sent.
     probes: SortedMap<NodeId, (OpId, Instant)>,
+    /// The generations that have fetched a key before gossip announced them, and until when each is remembered.
+    unannounced: SortedMap<NodeId, (Generation, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
     /// How long this node's syncs usually take. Its peers probably have similar disks.
@@ -103,6 +105,7 @@ impl Default for Responses {
             last: SortedMap::new(),
             silent: SortedMap::new(),
             probes: SortedMap::new(),
+            unannounced: SortedMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
             usual_sync: Duration::ZERO,
         }
@@ -120,6 +123,20 @@ impl Responses {
             self.silent.remove(&node);
             self.reads.note_silence(node, now.since(since), self.writes.punctuality(node));
         }
+    }
+
+    /// Records a fetch by generation `life` of `node`, which gossip has yet to announce. The record ends at `until`,
+    /// because a node that loses its disk may resume with a lower generation.
+    pub fn note_unannounced(&mut self, node: NodeId, life: Generation, now: Instant, until: Instant) {
+        self.unannounced.retain(|_, known| now < known.1);
+        if !self.is_overtaken(node, life, now) {
+            self.unannounced.insert(node, (life, until));
+        }
+    }
+
+    /// Returns whether a later generation of `node` than `life` has just fetched a key.
+    pub fn is_overtaken(&self, node: NodeId, life: Generation, now: Instant) -> bool {
+        self.unannounced.get(&node).is_some_and(|&(later, until)| now < until && later.outdates(life))
     }
 
     /// Returns how long a read waits before bypassing a node.

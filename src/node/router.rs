@@ -158,7 +158,11 @@ impl Node {
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
         match timer {
             _ if self.at.duplicates.is_asking() && timer.involves_peers() => {}
-            Timer::Heartbeat => self.cluster.beat(self.at.hints.targets(), &self.shared.config, env),
+            Timer::Heartbeat => {
+                for node in self.cluster.beat(self.at.hints.targets(), &self.shared.config, env) {
+                    self.shared.arrivals.forget(node);
+                }
+            }
             Timer::Proposal => {
                 self.follow(env, layouts::look_after);
                 self.follow(env, layouts::propose);

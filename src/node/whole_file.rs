@@ -59,6 +59,8 @@ impl WholeFile {
         disk.append(next, &bytes)?;
         disk.sync(SyncTarget::File(next))?;
         disk.publish(next, self.name)?;
-        disk.sync(SyncTarget::Directory)
+        // Callers take a full disk to mean that the old contents still apply, and try again later. After this failure,
+        // either contents may survive, and the sync must not be retried.
+        disk.sync(SyncTarget::Directory).map_err(|_| DiskError::Io)
     }
 }

@@ -121,8 +121,6 @@ pub struct Poll {
     held: PerReplica<(NodeId, Arc<Siblings>, bool)>,
     accepted: Mask,
     refused: Mask,
-    /// The replicas whose earlier votes this poll confirms.
-    voters: Mask,
     /// The highest ballot reported in any rejection.
     outbid: RegisterBallot,
     /// The series below which a replica knows that every version has been deleted.
@@ -133,7 +131,7 @@ impl Poll {
     /// Creates an empty poll. `need` is the condition for a majority of the `replicas`.
     pub fn new(replicas: Replicas, need: Need) -> Poll {
         let (held, outbid) = (PerReplica::new(), RegisterBallot::default());
-        Poll { replicas, need, held, accepted: 0, refused: 0, voters: 0, outbid, swept: 0 }
+        Poll { replicas, need, held, accepted: 0, refused: 0, outbid, swept: 0 }
     }
 
     /// Records a replica's reply.
@@ -152,21 +150,12 @@ impl Poll {
                 self.discard_swept();
             }
             RegisterAnswer::Accepted => self.accepted |= bit,
-            RegisterAnswer::Refused(_) if bit & self.voters != 0 => self.accepted |= bit,
             RegisterAnswer::Refused(ballot) => {
                 self.refused |= bit;
                 self.outbid = self.outbid.max(ballot);
             }
             // The request will be resent to the replica.
             RegisterAnswer::Unable => {}
-        }
-    }
-
-    /// Makes this poll confirm the votes of an `earlier` one. A voter that has since moved on to a higher ballot
-    /// refuses, but that proves just as well that it still has its disk.
-    pub fn confirm(&mut self, earlier: &Poll) {
-        if self.replicas == earlier.replicas {
-            self.voters = earlier.accepted;
         }
     }
 

@@ -59,7 +59,7 @@ pub use job::Job;
 pub use job::progress::{JobError, JobResult, Progress};
 pub use journal::Journal;
 pub use limits::{KEY_MAX, VALUE_MAX};
-pub use recovery::Recovery;
+pub use recovery::{Recovery, make_room};
 pub use reserve::{FILE as RESERVE, release as release_reserve};
 pub use statistics::Statistics;
 pub use table::KeyRange;

@@ -25,7 +25,7 @@
 use alloc::vec::Vec;
 
 use crate::base::id::RequestId;
-use crate::base::sorted::SortedMap;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::part::{Cleared, Counted, PartContent, RECENT_MAX, Step, TOTAL_MAX, TypedPart};
 
@@ -161,10 +161,14 @@ impl<'a> Counter<'a> {
     /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also
     /// applied, and the withdrawn steps that affect the value, as long as there are at most `2 * RECENT_MAX` in total.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
-        let others = || self.counted.keys().filter(|&other| other != actor);
-        let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));
+        let others = self.counted.keys().filter(|&other| other != actor);
+        let twins: SortedSet<_> = others.flat_map(|other| self.steps(other)).map(|twin| twin.id).collect();
+        let twice = |step: &Step| twins.contains(&step.id);
         let withdrawn = recent.iter().filter_map(Step::withdrawn_at).count();
-        let mut ids = (recent.len() - withdrawn).saturating_sub(RECENT_MAX);
+        // Duplicates stay until the other actor increments again, so they must not displace the IDs of new requests.
+        let kept = recent.iter().filter(|&step| twice(step)).count();
+        let room = (2 * RECENT_MAX).saturating_sub(kept + withdrawn.min(WITHDRAWN_MAX)).min(RECENT_MAX);
+        let mut ids = (recent.len() - withdrawn - kept).saturating_sub(room);
         let mut withdrawn = withdrawn.saturating_sub(WITHDRAWN_MAX);
         recent.retain(|step| {
             let surplus = if step.withdrawn_at().is_some() { &mut withdrawn } else { &mut ids };

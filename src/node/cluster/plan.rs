@@ -63,6 +63,8 @@ pub struct Orders {
     pub basis: Option<LayoutId>,
     /// Whether these orders abort a change. They lapse if the change ends first.
     pub aborts: bool,
+    /// Whether these orders come from the scaling policy alone, and so must not apply what waits for an operator.
+    pub is_resize: bool,
 }
 
 impl Orders {
@@ -86,6 +88,7 @@ impl Orders {
 
     /// Adds newer orders, which supersede older orders for the same nodes.
     pub fn add(&mut self, newer: Orders) {
+        self.is_resize &= newer.is_empty();
         // Orders issued before the majority was lost no longer apply, because the cluster has changed since then.
         if newer.withdraws || !newer.gone.is_empty() {
             *self = Orders::default();
@@ -185,7 +188,7 @@ pub fn next(
     let current = placement.layout();
     let usable = |node| node == me || view.usable(node);
     let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
-    let (mut n, mut updates) = (orders.n.unwrap_or(current.n), orders.updates);
+    let (mut n, mut updates, is_resize) = (orders.n.unwrap_or(current.n), orders.updates, orders.is_resize);
     let mut orders = orders.nodes.clone();
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
     let mut orders = ready(orders, placement, incomplete(placement, view), usable);
@@ -237,7 +240,7 @@ pub fn next(
     let admits =
         |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
     lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
-    successor(placement, (n, members, lost), is_ordered, view)
+    successor(placement, (n, members, lost), is_ordered && !is_resize, view)
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.

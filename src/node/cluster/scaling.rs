@@ -146,7 +146,7 @@ impl Scaling {
     /// Returns the orders that member `me` should propose in this round. The first live member proposes at once. The
     /// others follow one by one, in case that member cannot or will not.
     pub fn due(&mut self, me: NodeId, placement: &Placement, view: &ClusterView) -> Orders {
-        let orders = self.orders(placement, view);
+        let orders = Orders { is_resize: true, ..self.orders(placement, view) };
         self.waited = if orders.nodes.is_empty() { 0 } else { self.waited + 1 };
         let before =
             placement.layout().nodes().take_while(|&node| node != me).filter(|&node| view.usable(node));

@@ -299,6 +299,13 @@ impl Coordinator {
         self.listings.relocate(ctx);
     }
 
+    /// Discards the answers that requests have collected from `node`, which has lost its disk. An ordinary write is not
+    /// affected, because the rebuild finds it on its coordinator.
+    pub fn forget_answers(&mut self, node: NodeId, replica: &mut Replica, ctx: &mut Context) {
+        self.reads.restart(|read| read.tally.asks(node), replica, ctx);
+        self.registers.forget_answers(node, ctx);
+    }
+
     /// Resends an operation's request to the nodes that are taking longer than usual to respond, or proceeds without
     /// them.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {

@@ -30,6 +30,7 @@ pub mod leavers;
 pub mod left_out;
 pub mod listings;
 pub mod merkle;
+pub mod old_answers;
 pub mod rebuild;
 pub mod recount;
 pub mod reindex;

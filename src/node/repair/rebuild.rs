@@ -46,6 +46,7 @@ use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::damage_age::READ_ERRORS_PASS;
+use crate::node::repair::old_answers::OldAnswers;
 use crate::node::repair::streak::Streak;
 use crate::node::repair::swept::{self, SourceFloors};
 use crate::node::repair::transfer::{Transfer, everything};
@@ -84,6 +85,7 @@ pub struct Rebuild {
     retry_at: Instant,
     /// The earliest time for a new transfer while this node has read errors of its own or lacks space.
     paused_until: Instant,
+    pub old_answers: OldAnswers,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -188,6 +190,7 @@ impl Rebuild {
     /// Sends the requests that are due.
     pub fn ask(&mut self, replica: &Replica, ctx: &mut Context) {
         if let Some(job) = &mut self.task {
+            job.transfer.may_compare = job.why == Why::SlotsGained || !self.old_answers.may_count(ctx);
             job.transfer.ask(replica.store.current_forest(), &replica.store.ingestion, ctx);
         }
     }
@@ -499,6 +502,9 @@ mod tests {
         assert_eq!(bench.sent(), [], "a complete disk must not trigger a rebuild");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
+        for node in 2..=nodes {
+            rebuild.old_answers.note_informed(NodeId(node));
+        }
         let (copies, key) = (questions(&mut bench), bench.key(true));
         for question in copies.iter().chain(&copies) {
             answer(&mut bench, &mut rebuild, question.clone(), &key);

@@ -77,6 +77,8 @@ pub struct Transfer {
     borders: Vec<Slot>,
     /// Whether the next requests are waiting for an ingestion.
     pub is_held_back: bool,
+    /// Whether the comparison may send requests. The copy proves nothing, so it never has to wait.
+    pub may_compare: bool,
     pub throttle: Throttle,
     forecast: Forecast,
     began: Instant,
@@ -228,6 +230,7 @@ impl Transfer {
             comparison: Pass::new(sources.collect(), ctx),
             borders: Vec::new(),
             is_held_back: false,
+            may_compare: true,
             throttle: Throttle::default(),
             forecast: Forecast::new(ctx.now.mono),
             began: ctx.now.mono,
@@ -315,7 +318,7 @@ impl Transfer {
         // The comparison must wait, or it would refetch the keys that have not reached the trees yet.
         self.is_held_back = ingestion.collected() >= ctx.config.limits.ingested_bytes
             || self.copy.is_none() && ingestion.is_pending();
-        if self.is_held_back {
+        if self.is_held_back || self.copy.is_none() && !self.may_compare {
             return;
         }
         let pass = self.copy.as_mut().unwrap_or(&mut self.comparison);

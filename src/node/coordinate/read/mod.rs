@@ -94,10 +94,16 @@ impl Reads {
         let Some(placement) = ctx.placement else { return };
         let has_moved = |read: &Read| {
             let route = Route { placement, slot: slot_of(&read.key), zone: &read.zone };
-            !read.replied && route.replicas() != *read.tally.replicas()
+            route.replicas() != *read.tally.replicas()
         };
-        let moved = self.open.iter().filter(|(_, read)| has_moved(read));
-        for op in moved.map(|(&op, _)| op).collect::<Vec<_>>() {
+        self.restart(has_moved, replica, ctx);
+    }
+
+    /// Restarts each unanswered read that `is_stale` selects. Replies to the first attempt no longer count.
+    pub fn restart(&mut self, is_stale: impl Fn(&Read) -> bool, replica: &mut Replica, ctx: &mut Context) {
+        let Some(placement) = ctx.placement else { return };
+        let stale = self.open.iter().filter(|(_, read)| !read.replied && is_stale(read));
+        for op in stale.map(|(&op, _)| op).collect::<Vec<_>>() {
             let Some(read) = self.open.remove(&op) else { continue };
             ctx.fact(Fact::RequestMoved);
             ctx.end_op(op, read.deadline);
@@ -181,7 +187,9 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(read) = self.open.get_mut(&op) else { return ctx.fact(Fact::FetchLate) };
+        let Some(read) = self.open.get_mut(&op).filter(|read| read.is_timely(ctx.now.mono)) else {
+            return ctx.fact(Fact::FetchLate);
+        };
         if read.tally.asks_keeper(node) {
             match held {
                 Held::Siblings(hints) | Held::Hints(hints) => {
@@ -335,7 +343,7 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(read) = self.open.get_mut(&op) else { return };
+        let Some(read) = self.open.get_mut(&op).filter(|read| read.is_timely(ctx.now.mono)) else { return };
         let Some(goal) = &mut read.goal else { return };
         if ack.is_none() && read.consistency.sloppy && !read.replied && goal.unstored().any(|it| it == node) {
             if !ctx.view.standing(node).load.has_space() {

@@ -39,7 +39,7 @@ use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::register::evictions::{EvictionBatch, Evictions};
 use crate::node::coordinate::register::hand::Hand;
 use crate::node::coordinate::register::round::{
-    Fate, OwnCopy, ProposedChange, RegisterTask, Round, RoundPhase, with_replicas,
+    Fate, ProposedChange, RegisterTask, Round, RoundPhase, with_replicas,
 };
 use crate::node::coordinate::route::Route;
 use crate::node::fact::Fact;
@@ -144,7 +144,6 @@ impl Registers {
         let (Ok(mut poll), Some(round)) = (poll(key, ctx), self.rounds.get_mut(key)) else { return };
         if let (RoundPhase::Repeat(state), RoundPhase::Look) = (&phase, &round.phase) {
             poll.inherit_votes(&round.poll, state);
-            round.own_copy = OwnCopy::expected(key, ctx);
         }
         self.questions.remove(&round.question);
         ctx.end_wait(round.question, round.late);
@@ -219,7 +218,6 @@ impl Registers {
     fn propose(&mut self, key: &Bytes, base: &Siblings, mut next: Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         let ballot = round.ballot;
-        round.own_copy = OwnCopy::expected(key, ctx);
         self.highest = self.highest.max(ballot.round);
         match base.accepted().filter(|_| next == *base) {
             Some(accepted) => next.accept(accepted.repeated(ballot)),
@@ -265,6 +263,10 @@ impl Registers {
             return ctx.fact(Fact::StoreLate);
         };
         let Some(round) = self.rounds.get_mut(&key) else { return };
+        // After a pause, a reply can get ahead of the deadlines' timers, but a rebuild relies on the deadlines.
+        if round.tasks.iter().filter_map(|op| self.tasks.get(op)).all(|task| task.deadline < ctx.now.mono) {
+            return ctx.fact(Fact::StoreLate);
+        }
         if node != ctx.me() && answer != RegisterAnswer::Unable {
             round.pace(ctx.responses).note(node, round.asked, ctx.now.mono);
         }
@@ -273,9 +275,6 @@ impl Registers {
             && state.is_empty()
         {
             *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
-        }
-        if node == ctx.me() && answer != RegisterAnswer::Accepted && round.own_copy == OwnCopy::Kept {
-            round.own_copy = OwnCopy::Missing;
         }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);
@@ -305,11 +304,6 @@ impl Registers {
                 }
                 None => {}
             },
-            RoundPhase::Repeat(_) | RoundPhase::Accept(_)
-                if round.poll.is_chosen() && round.own_copy == OwnCopy::Missing =>
-            {
-                self.confirm(key, ctx);
-            }
             RoundPhase::Repeat(state) if round.poll.is_chosen() => {
                 self.looked(key, &state.clone(), replica, ctx);
             }
@@ -326,15 +320,6 @@ impl Registers {
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
         }
-    }
-
-    /// Collects the votes for a chosen state again, because this node has no [copy](OwnCopy) of it.
-    fn confirm(&mut self, key: &Bytes, ctx: &mut Context) {
-        let Some(round) = self.rounds.get_mut(key) else { return };
-        round.own_copy = OwnCopy::Waived;
-        let (phase, earlier) = (round.phase.clone(), round.poll.clone());
-        self.ask(key, phase, ctx);
-        self.rounds.get_mut(key).into_iter().for_each(|round| round.poll.confirm(&earlier));
     }
 
     /// Resumes the rounds that may have been waiting for the time that a peer has just reported.
@@ -541,6 +526,17 @@ impl Registers {
                 RoundPhase::Look | RoundPhase::Repeat(_) => self.ask(&key, RoundPhase::Look, ctx),
                 _ => self.ask_for_promises(&key, ctx),
             }
+        }
+    }
+
+    /// Starts the current phase over in every round that involves `node`, which has lost its disk.
+    pub fn forget_answers(&mut self, node: NodeId, ctx: &mut Context) {
+        let Some(placement) = ctx.placement else { return };
+        let rounds = self.rounds.iter().filter(|(key, _)| placement.owns(node, slot_of(key)));
+        let phases: Vec<_> = rounds.map(|(key, round)| (key.clone(), round.phase.clone())).collect();
+        for (key, phase) in phases {
+            ctx.fact(Fact::RequestMoved);
+            self.ask(&key, phase, ctx);
         }
     }
 

@@ -81,24 +81,6 @@ pub struct Round {
     pub disturbed: u32,
     /// The highest ballot that has outbid the round.
     pub outbid: RegisterBallot,
-    pub own_copy: OwnCopy,
-}
-
-/// Whether the proposer stores the state that it asks the replicas to accept. A replica that loses its disk after
-/// voting gets that state back only if another replica holds it by then. Without a copy of its own, the proposer
-/// therefore collects the votes twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum OwnCopy {
-    Kept,
-    Missing,
-    /// The copy is missing, and the proposer is collecting the votes for the second time.
-    Waived,
-}
-
-impl OwnCopy {
-    pub fn expected(key: &[u8], ctx: &Context) -> OwnCopy {
-        if ctx.is_replica(key) { OwnCopy::Kept } else { OwnCopy::Missing }
-    }
 }
 
 /// A new state that a round has proposed.
@@ -126,7 +108,6 @@ impl Round {
         Round {
             tasks,
             next: Vec::new(),
-            own_copy: OwnCopy::Kept,
             phase: RoundPhase::Pause,
             question: NO_REPLY,
             asked: now,

@@ -36,6 +36,8 @@ use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
 const PARKED_SHARE: u64 = 4;
+/// An edit that would discard expired data waits for a first answer for its timeout divided by this number.
+const EXPIRED_SHARE: u64 = 4;
 
 /// A write that is waiting for answers from the other replicas, or is parked.
 #[derive(Clone, Debug, Hash)]
@@ -53,6 +55,8 @@ pub struct Question {
     waits_for: Vec<NodeId>,
     /// Whether the query went to every other replica and every answer so far has been merged.
     is_complete: bool,
+    /// Whether the copy of another replica has been merged.
+    has_copy: bool,
     /// The highest floor of a replica that has nothing for the key. A merge does not store such an answer.
     floor: u32,
     /// The progress of a query that only needs to catch up.
@@ -112,7 +116,37 @@ pub fn must_catch_up(
         Command::Edit { .. } | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
         _ => false,
     };
-    let replicas = must.then(|| route.replicas())?;
+    must.then(|| write_quorum(route, consistency, ctx))?
+}
+
+/// Like [`must_catch_up`], but an edit also catches up before it discards expired data if all replicas have been silent
+/// for a moment. They may well store the edit, and would then lose data whose lifetime they know to be extended.
+pub fn first_quorum(
+    request: &Request,
+    route: &Route,
+    consistency: &Consistency,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Option<Quorum> {
+    if let quorum @ Some(_) = must_catch_up(&request.command, route, consistency, ctx) {
+        return quorum;
+    }
+    let must = certainty(route, ctx) == Certainty::Alone
+        && route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.usable(node))
+        && discards_expired(request, replica, ctx);
+    must.then(|| write_quorum(route, consistency, ctx))?
+}
+
+/// Returns whether `request` is an edit that would discard expired data from this node's copy.
+fn discards_expired(request: &Request, replica: &mut Replica, ctx: &mut Context) -> bool {
+    let now = ctx.now.wall;
+    matches!(request.command, Command::Edit { .. })
+        && replica.store.look_at(&request.key, ctx.disk, |held| held.has_expired_data(now)).unwrap_or(false)
+}
+
+/// Returns the copies that a write quorum needs, unless this node's own copy is enough.
+fn write_quorum(route: &Route, consistency: &Consistency, ctx: &Context) -> Option<Quorum> {
+    let replicas = route.replicas();
     // A majority overlaps any larger quorum, and a replica that is rebuilding its disk stores writes but answers no
     // queries.
     let n = route.placement.layout().n;
@@ -146,6 +180,7 @@ impl Question {
             late: ctx.wait(op, patience),
             waits_for: Vec::new(),
             is_complete: false,
+            has_copy: false,
             floor: 0,
             quorum: None,
             is_parked: false,
@@ -173,6 +208,14 @@ impl Question {
     fn has_moved(&self, ctx: &Context) -> bool {
         let (Some(quorum), Some(placement)) = (&self.quorum, ctx.placement) else { return false };
         Route { placement, slot: slot_of(&self.request.key), zone: &self.zone }.replicas() != quorum.replicas
+    }
+
+    /// Returns whether it is too early to give up, because only this node's copy says that the key has expired.
+    fn doubts_expiry(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
+        !self.has_copy
+            && !self.waits_for.is_empty()
+            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(EXPIRED_SHARE)
+            && discards_expired(&self.request, replica, ctx)
     }
 
     /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.
@@ -310,6 +353,7 @@ impl Questions {
             Held::Digest(_) | Held::Refused => false,
         };
         question.is_complete &= is_merged;
+        question.has_copy |= is_merged && matches!(held, Held::Siblings(_));
         if let Held::Siblings(held) = held
             && held.is_empty()
         {
@@ -325,9 +369,14 @@ impl Questions {
 
     /// Handles a query that some nodes have not answered within the usual time. If the write cannot proceed without
     /// their answers, asks them again. Otherwise, gives up on them.
-    pub fn hurry(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
+    pub fn hurry(
+        &mut self,
+        op: OpId,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<(Question, Learned)> {
         let question = self.0.get_mut(&op)?;
-        if !matches!(question.learned(), Learned::TooLittle(_)) {
+        if !matches!(question.learned(), Learned::TooLittle(_)) && !question.doubts_expiry(replica, ctx) {
             return self.give_up(op, ctx);
         }
         if question.has_moved(ctx) {

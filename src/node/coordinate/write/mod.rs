@@ -119,7 +119,7 @@ impl Writes {
             Some(Learned::Latest(_) | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
         };
         if learned.is_none()
-            && let quorum @ Some(_) = ask::must_catch_up(&request.command, route, consistency, ctx)
+            && let quorum @ Some(_) = ask::first_quorum(request, route, consistency, replica, ctx)
             && let Some(bytes) = can_catch_up(request, replica, ctx)?
         {
             let op = self.questions.ask(asker, route, request, consistency, quorum, ctx);
@@ -311,6 +311,7 @@ impl Writes {
             has_moved: false,
             is_hasty: false,
             is_held_back: false,
+            unsent_hints: source.unsent_hints(),
             beside: missed.map(Box::new),
             replied: false,
             riders: Vec::new(),
@@ -373,7 +374,7 @@ impl Writes {
             let (key, siblings) = (write.key.clone(), write.siblings.clone());
             ctx.send(node, Message::Store { op, key, siblings, early });
         }
-        pairs.iter().for_each(|&(node, target)| ctx.send(node, hint(target, op, &write)));
+        pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
         if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
             write.keepers = keepers(placement, slot, ctx);
             write.keepers.retain(|&node| node != me && !write.tally.stands_in(node));
@@ -385,7 +386,7 @@ impl Writes {
         if let Some((node, target)) = optional {
             ctx.fact(Fact::HintOptional);
             write.tally.excuse(target);
-            ctx.send(node, hint(target, NO_REPLY, &write));
+            write.send_hint(node, target, NO_REPLY, ctx);
         }
         write.late = ctx.wait(op, ctx.patience(slot, write.patience(ctx)));
         self.open.insert(op, write);
@@ -458,6 +459,7 @@ impl Writes {
                 }
                 write.note_beside(beside);
                 write.tally.acked(node, ack);
+                write.release_hints(op, ack, ctx);
             }
             None => {
                 ctx.fact(Fact::StoreRefused);
@@ -533,7 +535,7 @@ impl Writes {
             self.questions.wake(op, edit.consistency.timeout.divided(16).max(Duration::from_millis(1)), ctx);
             return None;
         }
-        let ended = self.questions.hurry(op, ctx)?;
+        let ended = self.questions.hurry(op, replica, ctx)?;
         self.resume(ended, replica, ctx)
     }
 
@@ -621,6 +623,7 @@ impl Writes {
             kind: WriteKind::Again,
             tally: first.tally.afresh(),
             beside: None,
+            unsent_hints: first.source.unsent_hints(),
             ..*first
         });
         let (source, least) = (write.source, write.tally.counting().least);
@@ -750,13 +753,9 @@ fn keep_hint(target: NodeId, key: &Bytes, siblings: &Arc<Siblings>, ctx: &mut Co
     ctx.send(ctx.me(), Message::Hint { op: NO_REPLY, target, key, siblings });
 }
 
-fn hint(target: NodeId, op: OpId, write: &WriteOp) -> Message {
-    Message::Hint { op, target, key: write.key.clone(), siblings: write.siblings.clone() }
-}
-
 /// Records which nodes have not responded in time. If too few nodes remain to meet W, asks other nodes to keep hints.
 fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
-    for (node, target) in write.tally.missing_stand_ins().collect::<Vec<_>>() {
+    for (node, target) in write.late_stand_ins() {
         ctx.note_absent(node, write.started);
         if ctx.may_respond(node) {
             write.tally.late(node);
@@ -764,7 +763,7 @@ fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
             write.tally.failed(node);
         }
         // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
-        ctx.resend(node, hint(target, op, write));
+        ctx.resend(node, write.hint(target, op));
     }
     let me = ctx.me();
     let vacant = dead_first(write.tally.vacant().filter(|&node| node != me), ctx).into_iter();
@@ -789,7 +788,7 @@ fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context
     if let Some(node) = next {
         ctx.fact(Fact::PassedOver);
         write.tally.stand_in(node, target);
-        ctx.send(node, hint(target, op, write));
+        write.send_hint(node, target, op, ctx);
     }
 }
 

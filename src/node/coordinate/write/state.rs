@@ -19,7 +19,7 @@ use crate::node::coordinate::answer::Asker;
 use crate::node::message::Message;
 use crate::node::request::Outcome;
 use crate::quorum::need::Knob;
-use crate::quorum::write::WriteTally;
+use crate::quorum::write::{Ack, WriteTally};
 
 /// An in-flight write.
 #[derive(Clone, Debug, Hash)]
@@ -61,6 +61,8 @@ pub struct WriteOp {
     pub is_hasty: bool,
     /// Whether the write is held back from the other nodes until it is durable on this node.
     pub is_held_back: bool,
+    /// The hints that wait until a replica has the write on disk, or `None` if hints need not wait.
+    pub unsent_hints: Option<Vec<(NodeId, Message)>>,
     /// The versions that were already stored on the responding nodes and are not covered by the write.
     pub beside: Option<Box<Siblings>>,
     pub replied: bool,
@@ -87,6 +89,17 @@ pub enum Source {
     /// The hints that this node keeps. A write that the client has seen may be missing from these hints. Such a write
     /// is not considered lost, because it may have been handed off.
     Hints,
+}
+
+impl Source {
+    /// Returns the initial value of [`WriteOp::unsent_hints`].
+    ///
+    /// After a crash, a replica keeps its actor once the other replicas have answered, and its next dot would cover a
+    /// write that survives only in a hint. When that hint arrived, it would remove the data that the write has
+    /// replaced, and nothing would take its place. A stand-in never keeps its actor through a crash.
+    pub fn unsent_hints(self) -> Option<Vec<(NodeId, Message)>> {
+        (self == Source::Data).then(Vec::new)
+    }
 }
 
 /// The kind of write, which determines what happens to versions that the coordinator had not seen.
@@ -135,6 +148,35 @@ impl WriteOp {
         if let Some(beside) = beside.filter(|beside| !self.would_undo(beside)) {
             self.beside.get_or_insert_default().merge(beside);
         }
+    }
+
+    pub fn hint(&self, target: NodeId, op: OpId) -> Message {
+        Message::Hint { op, target, key: self.key.clone(), siblings: self.siblings.clone() }
+    }
+
+    /// Sends `node` a hint for `target`, as soon as [that is safe](Source::unsent_hints).
+    pub fn send_hint(&mut self, node: NodeId, target: NodeId, op: OpId, ctx: &mut Context) {
+        let hint = self.hint(target, op);
+        match &mut self.unsent_hints {
+            Some(unsent) => unsent.push((node, hint)),
+            None => ctx.send(node, hint),
+        }
+    }
+
+    /// Sends the waiting hints if a replica's `ack` shows that the write is on its disk.
+    pub fn release_hints(&mut self, op: OpId, ack: Ack, ctx: &mut Context) {
+        let hints = self.unsent_hints.take_if(|_| ack >= Ack::OnDisk).unwrap_or_default();
+        if !hints.is_empty() && !self.replied {
+            // The stand-ins get the usual time to respond.
+            ctx.end_wait(op, self.late);
+            self.late = ctx.wait(op, ctx.patience(self.slot, self.patience(ctx)));
+        }
+        hints.into_iter().for_each(|(node, hint)| ctx.send(node, hint));
+    }
+
+    /// Returns the stand-ins that were sent hints but have not stored them, each with the replica it stands in for.
+    pub fn late_stand_ins(&self) -> Vec<(NodeId, NodeId)> {
+        self.tally.missing_stand_ins().filter(|_| self.unsent_hints.is_none()).collect()
     }
 
     /// Resends the write after the first premature acknowledgement of `node`, which has requested the layout by then.
