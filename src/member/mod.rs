@@ -1,5 +1,6 @@
 //! Layer 2: cluster membership and failure detection.
 
+pub mod belief;
 pub mod departed;
 pub mod detector;
 pub mod gossip;

@@ -219,6 +219,26 @@ fn a_paused_node_does_not_declare_healthy_members_down() {
     assert!((1..4).all(|by| party.usable(by, 0) && !party.down(by, 0)));
 }
 
+/// Node 0 pauses while node 3 is down. When it resumes, it cannot know whether node 3 has returned in the meantime.
+#[test]
+fn a_paused_node_does_not_repeat_its_accusations_for_one_round() {
+    let mut party = Party::new(4);
+    party.run(8, |_, _| true, |node| node != 3);
+    party.run(8, |_, _| true, |node| node != 0 && node != 3);
+    let Party { views, now, rng } = &mut party;
+    let mut accuses = |view: &mut ClusterView| {
+        assert!(view.is_down(NodeId(3)));
+        !view.tell(rng, Audience::Anybody, LayoutId::default()).accusations.is_empty()
+    };
+    let queued = only(views[1].own_news().clone());
+    views[0].merge(NodeId(1), &queued, *now);
+    assert!(!accuses(&mut views[0]), "a reply may precede the first round");
+    views[0].beat(*now);
+    assert!(!accuses(&mut views[0]));
+    views[0].beat(*now + EVERY);
+    assert!(accuses(&mut views[0]));
+}
+
 /// Two nodes pause at the same time and resume together. To both of them, all other nodes appear silent.
 #[test]
 fn two_paused_nodes_do_not_declare_healthy_members_down() {

@@ -7,9 +7,7 @@
 //! long time to cover the last few members, so a node explicitly requests the descriptions of any layout members it has
 //! not yet heard of.
 
-use alloc::string::ToString;
 use alloc::vec::Vec;
-use core::fmt;
 
 use crate::base::id::{Generation, NodeId};
 use crate::base::invariant::{Broken, holds};
@@ -17,6 +15,7 @@ use crate::base::limits::MEMBERS_MAX;
 use crate::base::rng::Stream;
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
+use crate::member::belief::Belief;
 use crate::member::detector::{Charges, ONE_CONVICTS, Sign};
 use crate::member::gossip::{Accusation, Card, Gossip, GossipLimits, News, Standing, WANTED_MAX};
 use crate::member::health::{Health, Symptoms};
@@ -81,31 +80,6 @@ pub enum Audience<'a> {
     Anybody,
 }
 
-/// What this node believes about another member.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Belief {
-    pub node: NodeId,
-    /// Whether this node has gone too long without a new heartbeat from the member.
-    pub suspected: bool,
-    /// Whether the member is considered down because enough observers have accused it.
-    pub down: bool,
-    /// The observers known to have an unrefuted accusation against the member.
-    pub accusers: Vec<NodeId>,
-}
-
-impl fmt::Display for Belief {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = match (self.down, self.suspected) {
-            (true, _) => "down",
-            (false, true) => "suspected",
-            (false, false) => "up",
-        };
-        write!(f, "{} {word}", self.node)?;
-        let accusers: Vec<_> = self.accusers.iter().map(ToString::to_string).collect();
-        if accusers.is_empty() { Ok(()) } else { write!(f, " (accused by {})", accusers.join(" ")) }
-    }
-}
-
 /// What one node believes about the cluster. The node never stops contacting a member of the layouts, so the two
 /// sides of a long partition eventually reconnect.
 #[derive(Clone, Debug, Hash)]
@@ -131,6 +105,8 @@ pub struct ClusterView {
     accused: bool,
     /// Whether inputs were waiting when the current round began.
     pub is_backlogged: bool,
+    /// Whether this node has been paused and has not completed a round since.
+    is_resuming: bool,
     every: Duration,
     suspect_after: Duration,
     last_beat: Instant,
@@ -174,6 +150,7 @@ impl ClusterView {
             deaf_rounds: 0,
             accused: false,
             is_backlogged: false,
+            is_resuming: false,
             every,
             suspect_after,
             last_beat: now,
@@ -396,9 +373,9 @@ impl ClusterView {
     /// conclusions from other members' silence, so it resets their timeouts.
     pub fn beat(&mut self, now: Instant) -> Vec<Change> {
         let since = now.since(self.last_beat);
-        let paused = since > self.every.saturating_mul(3);
+        let paused = self.was_paused(now);
         let late = since > self.every.saturating_mul(3).divided(2);
-        self.last_beat = now;
+        (self.last_beat, self.is_resuming) = (now, paused);
         self.me.heartbeat += 1;
         self.health.note(Symptoms {
             late,
@@ -418,6 +395,11 @@ impl ClusterView {
         }
         self.charges.retain(|_, charges| !charges.is_empty());
         changes
+    }
+
+    /// Returns whether the next round is so late that this node must have been paused.
+    fn was_paused(&self, now: Instant) -> bool {
+        now.since(self.last_beat) > self.every.saturating_mul(3)
     }
 
     /// Returns how long a member's heartbeat may remain unchanged before the member is suspected. In a large cluster,
@@ -538,8 +520,8 @@ impl ClusterView {
         gossip.others.extend(asker.map(|index| self.members[index].news()));
         for index in told.into_iter().filter(|&index| asker != Some(index)) {
             let member = &self.members[index];
-            // The asker needs the address of a member that is down in order to recognise that member's replacement.
-            let is_asked = self.is_down(member.card.node) && wanted.contains(&member.card.node);
+            // The asker needs the address of a silent member in order to recognise that member's replacement.
+            let is_asked = !self.usable(member.card.node) && wanted.contains(&member.card.node);
             if is_asked && gossip.others.len() < self.limits.gossip_news {
                 gossip.others.push(lifeless(member.card.clone()));
             }
@@ -564,14 +546,19 @@ impl ClusterView {
 
     fn tell_of(&self, member: &Peer, gossip: &mut Gossip) {
         let node = member.card.node;
+        // The member may have returned during the pause, and a node that has just started could not tell. Its last
+        // heartbeat is omitted too, because it would pass for a sign of life without the accusation.
+        if self.is_resuming && self.vouched(node).is_some() {
+            return;
+        }
         if let Some((generation, heartbeat)) = self.vouched(node)
             && gossip.accusations.len() < self.limits.gossip_accusations
         {
             gossip.accusations.push(Accusation { accused: node, generation, heartbeat });
         }
-        // A member that is down is omitted, because any recipient that missed its last heartbeat would mistake that
-        // heartbeat for a sign of life.
-        if !self.is_down(node) && gossip.others.len() < self.limits.gossip_news {
+        // A silent member is omitted, because any recipient that missed its last heartbeat would mistake that heartbeat
+        // for a sign of life. Suspicion is enough: a node that is cut off accuses late, and can declare nobody down.
+        if self.usable(node) && gossip.others.len() < self.limits.gossip_news {
             gossip.others.push(member.news());
         }
     }
@@ -641,14 +628,10 @@ impl ClusterView {
             return changes;
         }
         (self.heard, self.deaf_rounds) = (true, 0);
+        // A node may answer the gossip that has queued up during a pause before it starts its next round.
+        self.is_resuming |= self.was_paused(now);
         for news in gossip.others.iter().chain([&gossip.sender]) {
-            // A lone observer cannot declare a node down, so it describes a dead one for as long as it is cut off. The
-            // old heartbeat would pass for a sign of life, and the node would be admitted.
-            let node = news.card.node;
-            let is_stranger = node != from && self.card(node).is_none() && !self.unheard.contains(&node);
-            if !(is_stranger && gossip.accusations.iter().any(|it| it.accused == node)) {
-                changes.extend(self.hear(news, now));
-            }
+            changes.extend(self.hear(news, now));
         }
         self.note_repeated_heartbeat(&gossip.sender, now);
         for accusation in &gossip.accusations {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::base::id::NodeId;
-use crate::member::view::Belief;
+use crate::member::belief::Belief;
 use crate::node::look::Look;
 use crate::node::mechanisms::Mechanisms;
 use crate::repair::hint::TargetHints;

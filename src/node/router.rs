@@ -197,7 +197,9 @@ impl Node {
         }
         life::settle(durable, &mut self.shared, &mut self.at, env)?;
         if !env.is_followed {
-            self.cluster.witness.follow(&mut self.at.replica.store, env.disk);
+            let (witness, store) = (&mut self.cluster.witness, &mut self.at.replica.store);
+            witness.precede_repair(self.at.repair.table.file(), store, env.disk);
+            witness.follow(store, env.disk);
             self.act(env, Mechanisms::request_work)?;
         }
         self.at.replica.check()

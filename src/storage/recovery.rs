@@ -93,8 +93,8 @@ pub fn open(config: &Config, kept: &[&[u8]], disk: &mut dyn Disk) -> Result<Open
 /// Frees space for a small file that must be written before the store is opened. Returns false if that has failed.
 pub fn make_room(disk: &mut dyn Disk) -> bool {
     // A partly restored reserve may be too small, so the tables go in any case.
-    reserve::release(disk);
-    remove_unfinished_tables(disk).is_ok()
+    let has_released = reserve::release(disk);
+    remove_unfinished_tables(disk).is_ok() || has_released
 }
 
 /// Attempts a recovery. If the disk is full, removes the new files, unless `current` already refers to them.

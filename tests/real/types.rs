@@ -51,6 +51,17 @@ fn a_rename_delivers_its_value_once(a: &mut Client, b: &mut Client) {
     }
 }
 
+fn a_value_that_is_renamed_back_at_once_survives(a: &mut Client, b: &mut Client) {
+    for round in 0..30 {
+        let (busy, free) = (format!("strong:busy{round}"), format!("strong:free{round}"));
+        a.insist(&["SET", &busy, "token"]);
+        a.send(&["RENAME", &busy, &free]);
+        let _has_moved = (0..100).any(|_| !b.call(&["RENAME", &free, &busy]).is_error());
+        a.receive().expect("a reply");
+        assert_ne!(a.insist(&["EXISTS", &busy, &free]), Value::Integer(0));
+    }
+}
+
 /// Checks that a client can read its own edits through any node, in both Redis protocol versions. The reply to an edit
 /// with `FULL` contains a context, and a read with this context returns the edited value.
 fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client) {
@@ -186,6 +197,7 @@ fn counters_sets_and_maps_work_through_any_node() {
     a_client_reads_its_own_edits_through_any_node(&mut a, &mut b);
     only_one_client_can_claim_a_strong_key_by_renaming_it(&mut a, &mut b);
     a_rename_delivers_its_value_once(&mut a, &mut b);
+    a_value_that_is_renamed_back_at_once_survives(&mut a, &mut b);
 
     // A counter survives even if all nodes are killed. After a delete, it restarts from zero.
     nodes.iter_mut().for_each(Node::kill);

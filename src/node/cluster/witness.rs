@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{Generation, NodeId};
 use crate::base::sorted::{SortedMap, SortedSet};
-use crate::disk::Disk;
+use crate::disk::{Disk, FileName};
 use crate::member::view::{Audience, ClusterView};
 use crate::node::cluster::testimony::{Mark, Testimony};
 use crate::node::identity::Identity;
@@ -51,6 +51,8 @@ pub struct Witness {
     unsaved: SortedSet<NodeId>,
     /// The number of gossip rounds for which `unsaved` has been waiting.
     waited: u8,
+    /// The table under repair, for which the notes have been written again.
+    repaired: Option<FileName>,
 }
 
 /// This node's latest generations, oldest first, each with the position at which it began.
@@ -107,9 +109,9 @@ impl Witness {
         for node in marks.remove_if(|&node, _| !is_member(node)) {
             let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
         }
-        let (checked, unsaved) = Default::default();
+        let (recorded, reached, checked, unsaved, waited, repaired) = Default::default();
         let mut witness =
-            Witness { runs, blind_start, recorded: None, reached: None, checked, marks, unsaved, waited: 0 };
+            Witness { runs, blind_start, recorded, reached, checked, marks, unsaved, waited, repaired };
         witness.record(store, disk);
         witness
     }
@@ -183,22 +185,22 @@ impl Witness {
         if self.recorded.is_none() && !store.engine.is_full() {
             self.record(store, disk);
         }
-        if store.engine.is_damaged() && !store.engine.is_full() {
-            self.replace_unreadable(store, disk);
-        }
         self.waited += u8::from(!self.unsaved.is_empty());
         if self.waited >= QUIET_ROUNDS {
             self.save(store, disk);
         }
     }
 
-    /// Writes the notes in damaged blocks again, because the repair of their table would drop them.
-    fn replace_unreadable(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        if store.note::<Runs>(keyspace::RUNS, disk).is_err() {
-            self.record(store, disk);
+    /// Writes the notes again when the repair of a `table` begins, because it drops those in damaged blocks. Reading
+    /// them would not tell which ones these are: the cache may still hold an intact copy of a block.
+    pub fn precede_repair(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
+        if core::mem::replace(&mut self.repaired, table) == table || table.is_none() {
+            return;
         }
-        self.unsaved
-            .extend(self.marks.keys().filter(|&&node| stored_mark(node, store, disk).is_none()).copied());
+        if store.engine.is_full() || store.write(keyspace::RUNS, &self.runs, disk).is_err() {
+            self.recorded = None;
+        }
+        self.unsaved.extend(self.marks.keys().copied());
     }
 
     /// Writes the new marks to the log. If a write fails, a later call retries it.

@@ -89,6 +89,11 @@ pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> 
     keepers.take(ctx.config.limits.keepers_asked).collect()
 }
 
+/// Returns whether `keeper` has hints for a replica of `slot` that responds, and so may answer without knowing them.
+pub fn has_news(keeper: NodeId, placement: &Placement, slot: Slot, ctx: &Context) -> bool {
+    placement.replicas(slot).iter().any(|&node| ctx.responds(node) && ctx.view.keepers().keeps(keeper, node))
+}
+
 /// Returns the unusable replica of `slot` if all the others respond and form a majority.
 pub fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
     let replicas = placement.replicas(slot);

@@ -142,6 +142,8 @@ impl Repair {
     }
 
     fn repair_tables(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        // This scan may find damage. The trees and the sweep must learn of it before a repair can remove it again.
+        self.table.reindex.round(&mut replica.store, ctx);
         self.recount.round(replica, ctx);
         if replica.store.engine.is_damaged() {
             // A repair may lose keys that the sweep has compared, and a floor would then declare them deleted.

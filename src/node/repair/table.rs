@@ -95,7 +95,6 @@ impl TableRepair {
     /// Requests the data that is still missing for the table under repair. If no table is under repair, starts
     /// repairing the damaged table on the deepest level.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        self.reindex.round(&mut replica.store, ctx);
         let Some(placement) = ctx.placement else { return };
         if replica.store.engine.is_damaged() && self.check_again(replica, ctx) {
             return;

@@ -10,7 +10,7 @@
 //! | stage | what is true of a node that has completed the stage |
 //! |---|---|
 //! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
-//! | `delivered` | It has delivered the hints that it held by then, so each older write is on a replica or lost. |
+//! | `delivered` | It has delivered its hints and synced its log, so each older write is on a replica's disk or lost. |
 //! | `compared` | Its disk has every older write that any other replica has ([`Comparison`]). |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
@@ -65,6 +65,8 @@ pub struct Sweep {
     began: Instant,
     /// The first operation of the current series; `None` once all earlier operations have finished.
     first_op: Option<OpId>,
+    /// The series whose hints this node has delivered, and the end of the log at that time.
+    logged: Option<(u32, Position)>,
     pub(super) comparison: Option<Comparison>,
     /// The highest series that this node has reported as compared. Peers may still act on a withdrawn report.
     ever_compared: u32,
@@ -108,6 +110,7 @@ impl Sweep {
             progress: SweepProgress { numbered: 0, delivered: floor, compared: floor, known: floor },
             began: now,
             first_op: None,
+            logged: None,
             comparison: None,
             ever_compared: floor,
             compared_since: None,
@@ -222,6 +225,7 @@ impl Sweep {
         if least.numbered > self.progress.delivered
             && !replica.store.engine.is_damaged()
             && has_delivered(least.numbered)
+            && self.has_synced(least.numbered, replica)
         {
             self.progress.delivered = least.numbered;
         }
@@ -241,6 +245,14 @@ impl Sweep {
             self.first_sweep.get_or_insert((least.known, others.fold(ctx.identity.series, u32::max)));
         }
         self.remove(replica, ctx);
+    }
+
+    /// Returns whether the log is durable as far as it reached at the first call for `series`. An unsynced write could
+    /// move to a replica that a third has already compared, and a crash would then hide it from that third replica.
+    fn has_synced(&mut self, series: u32, replica: &Replica) -> bool {
+        self.logged.take_if(|(logged, _)| *logged != series);
+        let &mut (_, position) = self.logged.get_or_insert((series, replica.store.appended()));
+        position <= replica.store.engine.durable()
     }
 
     /// Measures how long the sweep has been waiting, and warns once a day.

@@ -13,7 +13,7 @@ use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::view::{Leaf, View};
-use crate::member::view::Belief;
+use crate::member::belief::Belief;
 use crate::node::outlook::Outlook;
 use crate::node::request::Rejection;
 use crate::node::wire;

@@ -128,6 +128,11 @@ pub trait Inspect {
         self.node().look().is_usable(other)
     }
 
+    /// Returns whether this node expects an answer from `other`.
+    fn relies_on(&self, other: NodeId) -> bool {
+        other == self.id() || self.is_usable(other) && !self.node().look().is_in_doubt(other)
+    }
+
     /// Returns whether this node has ever heard of `other`.
     fn knows(&self, other: NodeId) -> bool {
         self.node().look().knows(other)

@@ -36,7 +36,7 @@ use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
 const PARKED_SHARE: u64 = 4;
-/// An edit that would discard expired data waits for a first answer for its timeout divided by this number.
+/// An edit that would discard expired data waits for a majority for its timeout divided by this number.
 const EXPIRED_SHARE: u64 = 4;
 
 /// A write that is waiting for answers from the other replicas, or is parked.
@@ -55,8 +55,8 @@ pub struct Question {
     waits_for: Vec<NodeId>,
     /// Whether the query went to every other replica and every answer so far has been merged.
     is_complete: bool,
-    /// Whether the copy of another replica has been merged.
-    has_copy: bool,
+    /// The number of other replicas whose copies have been merged.
+    copies: u8,
     /// The highest floor of a replica that has nothing for the key. A merge does not store such an answer.
     floor: u32,
     /// The progress of a query that only needs to catch up.
@@ -131,10 +131,12 @@ pub fn first_quorum(
     if let quorum @ Some(_) = must_catch_up(&request.command, route, consistency, ctx) {
         return quorum;
     }
-    let must = certainty(route, ctx) == Certainty::Alone
+    let must = consistency.sloppy
+        && certainty(route, ctx) == Certainty::Alone
         && route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.usable(node))
         && discards_expired(request, replica, ctx);
-    must.then(|| write_quorum(route, consistency, ctx))?
+    // The extension may have had a higher W than this edit.
+    must.then(|| write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx))?
 }
 
 /// Returns whether `request` is an edit that would discard expired data from this node's copy.
@@ -180,7 +182,7 @@ impl Question {
             late: ctx.wait(op, patience),
             waits_for: Vec::new(),
             is_complete: false,
-            has_copy: false,
+            copies: 0,
             floor: 0,
             quorum: None,
             is_parked: false,
@@ -210,10 +212,11 @@ impl Question {
         Route { placement, slot: slot_of(&self.request.key), zone: &self.zone }.replicas() != quorum.replicas
     }
 
-    /// Returns whether it is too early to give up, because only this node's copy says that the key has expired.
+    /// Returns whether it is too early to give up, because only a minority of the copies say that the key has expired.
+    /// Nodes that have stopped or have long been silent get no extra time, or every such edit would stall.
     fn doubts_expiry(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        !self.has_copy
-            && !self.waits_for.is_empty()
+        ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2)
+            && self.waits_for.iter().any(|&node| ctx.may_respond(node))
             && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(EXPIRED_SHARE)
             && discards_expired(&self.request, replica, ctx)
     }
@@ -353,7 +356,7 @@ impl Questions {
             Held::Digest(_) | Held::Refused => false,
         };
         question.is_complete &= is_merged;
-        question.has_copy |= is_merged && matches!(held, Held::Siblings(_));
+        question.copies += u8::from(is_merged && matches!(held, Held::Siblings(_)));
         if let Held::Siblings(held) = held
             && held.is_empty()
         {

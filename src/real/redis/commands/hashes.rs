@@ -2,6 +2,7 @@
 
 use std::borrow::ToOwned;
 use std::string::{String, ToString};
+use std::time::Duration;
 use std::vec;
 use std::vec::Vec;
 
@@ -16,6 +17,7 @@ use crate::real::redis::commands::{BOTH, change, check_field, edit, numbers, own
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::held::{WRONG_TYPE, field, text_of};
 use crate::real::redis::keys::Touch;
+use crate::real::redis::lifetime::rest;
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Shape, Show};
@@ -25,6 +27,10 @@ use crate::real::redis::view::shown;
 use crate::real::redis::word::{SYNTAX, integer, is};
 
 type Fields = Vec<(Bytes, Leaf)>;
+
+/// `HINCRBYFLOAT` waits for a hash that expires within this time. Its write would probably arrive too late and put the
+/// old total into a new hash, where clients of other nodes could build on it.
+const IMMINENT_MILLIS: i64 = 50;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("HSET", -4, "write denyoom fast", ONE, |args| hset("hset", Shape::Result, args)).but(BOTH),
@@ -130,7 +136,11 @@ fn hincrbyfloat(args: &[&[u8]]) -> Result<Action, String> {
     let (key, name, by) = (Bytes::new(args[0]), Bytes::new(args[1]), Decimal::parse(args[2])?);
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let held = node.read(&key).await?;
+        let mut held = node.read(&key).await?;
+        if let Some(millis) = held.until.map(rest).filter(|&millis| millis < IMMINENT_MILLIS) {
+            tokio::time::sleep(Duration::from_millis(millis.unsigned_abs() + 1)).await;
+            held = node.read(&key).await?;
+        }
         let until = held.until;
         let leaf = held.field(&name)?;
         let existed = leaf.is_some();

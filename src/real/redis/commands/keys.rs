@@ -139,7 +139,7 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
         let mut copied = None;
         for _ in 0..ATTEMPTS {
             let Held { content, context, until, .. } = node.read(&from).await?;
-            match (copied.replace((content.clone(), until)), content) {
+            match (copied.replace(content.clone()), content) {
                 // After the first attempt, another client has taken the key, and only that client may get `OK`.
                 (_, Content::Nothing) => return Err("ERR no such key".to_owned()),
                 _ if from == to => return Ok(Value::Simple("OK")),
@@ -157,17 +157,16 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
 }
 
 /// Replaces the `old` copy that an earlier attempt at a `RENAME` has left under `key`, unless a client has changed or
-/// taken it. A second copy would undo that change, or deliver the value twice.
+/// taken it. A second copy would undo that change, or deliver the value twice. The source then has to stay even if
+/// it looks unchanged, because a client may have moved the copy back.
 async fn update_copy(
     node: &Handle,
     key: &Bytes,
-    (old, old_until): (Content, Option<WallTime>),
+    old: Content,
     next: Content,
     until: Option<WallTime>,
 ) -> Result<(), String> {
     let held = node.read(key).await?;
-    // If the copy may simply have expired, the source has to stay.
-    let is_delivered = old == next && old_until.is_none_or(|until| wall() < until);
     let is_intact = without_counters(held.content) == without_counters(old);
     let is_updated = match next {
         _ if !is_intact => false,
@@ -177,7 +176,7 @@ async fn update_copy(
         }
         _ => return replace(node, key, next, until).await,
     };
-    if is_updated || is_delivered { Ok(()) } else { Err(BOTH_CHANGED.to_owned()) }
+    if is_updated { Ok(()) } else { Err(BOTH_CHANGED.to_owned()) }
 }
 
 /// Turns the counters of a hash into strings, as a copy does.

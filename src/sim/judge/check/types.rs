@@ -304,6 +304,27 @@ mod tests {
         }
     }
 
+    /// Returns whether a read may return `sum` after a put of 7, perhaps a delete, and increments by 5 and 30.
+    fn explains(sum: &str, is_deleted: bool) -> bool {
+        let mut sample = Sample::default();
+        sample.write(Kind::Put, None);
+        sample.write(Kind::Delete, None);
+        sample.history[0].value = Some(Bytes::from("7"));
+        sample.history.truncate(1 + usize::from(is_deleted));
+        ["5", "30"].into_iter().for_each(|step| sample.edit(Kind::Incr, step));
+        let End::Found { values, .. } = &mut sample.read().result else { panic!("not a read") };
+        *values = [Bytes::from(sum)].into();
+        check(CLUSTER, &sample.history).expect("there are edits").ok
+    }
+
+    #[test]
+    fn an_overwritten_counter_is_the_sum_of_a_standing_put_and_the_later_increments() {
+        assert!(explains("42", false) && explains("35", true));
+        assert!(!explains("42", true), "the put has been deleted");
+        assert!(!explains("37", false), "an increment is missing");
+        assert!(!explains("-65", true), "no increment is negative");
+    }
+
     #[test]
     fn a_retried_increment_is_counted_only_once() {
         let id = Some(RequestId { client: 1, number: 1 });

@@ -37,8 +37,9 @@ pub fn asks_keepers(it: &Transcript, round: &RoundTrip, node: &Subject) -> Optio
         return None;
     }
     let replicas = core.replicas(key);
-    let keeps =
-        |&other: &NodeId| core.is_usable(other) && replicas.iter().any(|&it| core.expects_hints(other, it));
+    // The stand-in for an absent replica receives a write only after the first sync.
+    let targets = || replicas.iter().filter(|&&it| round.written.is_none() || core.relies_on(it));
+    let keeps = |&other: &NodeId| core.is_usable(other) && targets().any(|&it| core.expects_hints(other, it));
     let keeper = core.placement()?.fallbacks(slot_of(key)).find(keeps)?;
     // A timer in the same step may have changed the hints that the node announces itself.
     let is_limited = !node.owns(key) && node.machine().config().limits.keepers_asked == 1;
