@@ -307,7 +307,7 @@ impl<V: Value> SiblingsOf<V> {
     /// as replaced merely because its actor has incremented again: the result must still include the other actors'
     /// parts.
     pub fn beside(&self, write: &Siblings) -> Option<Siblings> {
-        if self.accepted.is_some() || write.accepted.is_some() {
+        if self.accepted.is_some() || write.accepted.is_some() || self.has_replaced_request_of(write) {
             return None;
         }
         // The record of a deleted counter outlives the write that replaces the rest.
@@ -327,6 +327,20 @@ impl<V: Value> SiblingsOf<V> {
         }
         let (clock, parts) = (self.clock.clone(), self.parts.clone());
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
+    }
+
+    /// Returns whether a later write has replaced another attempt at the request behind the plain `write`. That attempt
+    /// may have been acknowledged before the later write began, so a second round must not undo the later write.
+    fn has_replaced_request_of(&self, write: &Siblings) -> bool {
+        let [version] = &write.versions[..] else { return false };
+        let Some(own) = write.done.entries().iter().find(|entry| entry.dot == version.dot) else {
+            return false;
+        };
+        let attempts = self.done.entries().iter().filter(|entry| entry.id == own.id);
+        let mut others = attempts.filter(|entry| !write.clock.covers(entry.dot));
+        // Without its second round, a retry would be acknowledged and yet leave a key with two types.
+        others.clone().any(|other| other.stamp > own.stamp || !self.is_typed())
+            && others.all(|other| self.is_replaced(other.dot))
     }
 
     /// Like [`SiblingsOf::beside`], but for a `write` that has been replaced here. If it is a delete, an edit may have

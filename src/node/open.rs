@@ -13,7 +13,7 @@ use crate::node::clocks::PeerClocks;
 use crate::node::cluster::notes::Notes;
 use crate::node::cluster::{Cluster, LAYOUT_AWAITED};
 use crate::node::config::{Config, ConfigError};
-use crate::node::context::{OpNumbers, Shared};
+use crate::node::context::{Context, OpNumbers, Shared};
 use crate::node::coordinate::Coordinator;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
@@ -103,11 +103,19 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         clocks: PeerClocks::new(env.now),
         own: VecDeque::new(),
     };
-    let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    Recount::save(&mut at.replica, ctx);
-    at.replica.completeness.restore_floor(&mut at.replica.store, ctx);
+    restore_notes(&mut at, &mut shared.context(cluster.view(), cluster.placement(), env));
     at.replica.store.engine.log_kept_keys(env.disk);
     Ok((shared, cluster, at))
+}
+
+/// Brings the notes in the log up to date with the data and the layouts.
+fn restore_notes(at: &mut Mechanisms, ctx: &mut Context) {
+    Recount::save(&mut at.replica, ctx);
+    at.replica.completeness.restore_floor(&mut at.replica.store, ctx);
+    if let Some(history) = ctx.placement.map(Placement::history).filter(|it| it.is_changing()) {
+        // A layout is durable before the list of its leavers is, so a crash may have kept only the layout.
+        at.repair.sweep.leavers.relocate(history, &mut at.replica.store, ctx);
+    }
 }
 
 /// Returns the cluster to wait for if the node has lost its layouts.

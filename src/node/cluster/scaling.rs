@@ -81,7 +81,9 @@ impl Scaling {
         let wanted = self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono);
         // A single lost frame causes a hint, so hints postpone a shrink without restarting its wait. They do not
         // prevent growth, because overload itself produces them.
-        let least = if has_hints(placement, view) { load.members } else { 0 };
+        // A full member postpones it too, because the change would wait for that member to fetch its share.
+        let has_space = placement.layout().nodes().all(|node| view.standing(node).load.has_space());
+        let least = if has_hints(placement, view) || !has_space { load.members } else { 0 };
         self.wanted = (placement.id(), wanted.max(least));
     }
 

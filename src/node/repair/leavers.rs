@@ -74,8 +74,9 @@ impl Leavers {
             newest_first.take_while(|layout| layout.member(node).is_none()).any(|layout| layout.is_lost(node))
         };
         let has_joined = |node| before.layouts()[0].member(node).is_some();
-        for node in before.nodes().into_iter().filter(|&node| node != ctx.me() && !is_lost(before, node)) {
-            if is_lost(after, node) && has_joined(node) {
+        let is_given_up = |history: &History, node| is_lost(history, node) && has_joined(node);
+        for node in before.nodes().into_iter().filter(|&it| it != ctx.me() && !is_given_up(before, it)) {
+            if is_given_up(after, node) {
                 self.nodes.remove(&node);
             } else if before.newest().member(node).is_some() {
                 // A crash can bring back the entry from an earlier departure.

@@ -17,7 +17,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use crate::base::id::NodeId;
-use crate::causal::siblings::{Siblings, Version};
+use crate::causal::siblings::Siblings;
 use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -79,6 +79,9 @@ pub fn screen(
 
 /// Returns whether `ask` would give a register a value from a series that is being swept. If the frame is late, the
 /// comparison may have missed the value, and another replica's floor would delete it after a client has read it.
+///
+/// The danger outlasts the comparison, because the node raises its floor before it removes tombstones. Until then, an
+/// even older proposal could revive a key that the others are about to remove, or delete a key on this replica alone.
 fn is_overtaken_proposal(
     key: &[u8],
     ask: &RegisterAsk,
@@ -87,12 +90,18 @@ fn is_overtaken_proposal(
     ctx: &mut Context,
 ) -> bool {
     let RegisterAsk::Accept(state) = ask else { return false };
+    let [version] = state.versions() else { return false };
     let delivered = delivered_before_restart(key, sweep, ctx).max(sweep.delivered);
-    let is_in_sweep = |version: &Version| (sweep.known..delivered).contains(&version.dot.series());
-    state.versions().iter().any(|version| version.value.is_some() && is_in_sweep(version))
+    let is_in_sweep = version.value.is_some() && (sweep.known..delivered).contains(&version.dot.series());
+    (is_in_sweep || version.dot.series() < sweep.known)
         && ctx.placement.is_some_and(|placement| !placement.gains(ctx.me(), slot_of(key)))
         && store.look_at(key, ctx.disk, |held| {
-            held.is_empty() || held.is_deleted() && held.ballot() < state.ballot()
+            // Below the floor, the vote itself refuses a proposal for a missing key.
+            if held.is_empty() {
+                return is_in_sweep;
+            }
+            let is_reversal = held.is_deleted() != state.is_deleted() && held.ballot() < state.ballot();
+            is_reversal && (is_in_sweep || held.clock().is_before(sweep.known))
         }) != Ok(false)
 }
 

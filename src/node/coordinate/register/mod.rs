@@ -180,7 +180,7 @@ impl Registers {
         self.ask(key, RoundPhase::Promise, ctx);
     }
 
-    /// Applies a round's tasks to a state. Returns the new state, or `None` if the tasks change nothing.
+    /// Applies a round's tasks to a state. Returns the state to propose, or `None` if no proposal is needed.
     fn apply(
         &mut self,
         key: &Bytes,
@@ -196,6 +196,7 @@ impl Registers {
         let mut state = base.clone();
         round.outcomes.clear();
         round.evicted = self.evictions.batch(key, base, ctx);
+        let mut may_be_retry = false;
         for &op in &round.tasks {
             let Some(task) = self.tasks.get(&op) else { continue };
             let id = task.request.id.filter(|_| task.request.command.is_write());
@@ -209,8 +210,11 @@ impl Registers {
             let outcome = change::apply(&mut state, &task.request, now, &mut replica.numbering, ctx);
             round.outcomes.push((op, outcome));
             round.evicted.note(&state);
+            may_be_retry |= id.is_some_and(|id| state.done().find(id).is_none());
         }
-        (state != *base).then_some(state)
+        // A request that is refused here may have succeeded in an earlier proposal that only a minority has accepted.
+        // Proposing the value again rules that proposal out. Replicas may have swept a deletion, and would refuse it.
+        (state != *base || may_be_retry && !base.is_deleted()).then_some(state)
     }
 
     /// Asks the replicas to accept `next` under the ballot that they have promised. `base` is the state before the

@@ -467,6 +467,12 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
     match &request.command {
         // An increment may be remembered by its own dot, which need not be the request's last one.
         Command::Edit { edits } if !edits.iter().any(Edit::counts) => seen = Clock::of_run(dot, edits.len()),
+        // After a second round, the value stands under another dot than the first.
+        Command::Put { context: None, .. } | Command::Delete { context: None } => {
+            let own = before.done().entries().iter().filter(|entry| Some(entry.id) == request.id);
+            own.filter(|entry| before.holds(entry.dot)).for_each(|entry| seen.record(entry.dot));
+            seen.record(dot);
+        }
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
