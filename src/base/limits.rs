@@ -65,7 +65,8 @@ pub const fn siblings_bytes_max(value_max: usize) -> usize {
     if value_max > 128 << 10 { 2 * value_max } else { 256 << 10 }
 }
 
-/// Returns the maximum frame length, in bytes, for a cluster whose nodes all allow values of up to `value_max` bytes.
+/// Returns the frame length, in bytes, that a cluster with values of up to `value_max` bytes rarely exceeds. A key that
+/// has grown through many merges may need up to [`FRAME_MAX`].
 pub const fn frame_max(value_max: usize) -> usize {
     if value_max > 256 << 10 { 16 * value_max } else { 4 << 20 }
 }

@@ -95,7 +95,7 @@ impl Process {
             members.into_iter().zip(parts)
         {
             owners.spawn_on(owner.run(), runtime);
-            let peers = Peers::new(config.node.cluster, config.trust, config.node.value_max, inbox.clone());
+            let peers = Peers::new(config.node.cluster, config.trust, inbox.clone());
             runtime.spawn(accept(ports.peers, peers.at_most(peers_max), stop_peers.subscribe()));
             let server = Server { inbox: inbox.clone(), ..server.clone() };
             if let Some(http) = ports.http {

@@ -192,7 +192,7 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let name = Name { text: address.to_string(), resolver: self.resolver, left: None };
+            let name = Name { text: address.to_string(), resolver: self.resolver, left: None, known: None };
             let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing, self.refusals.clone());
             self.links.insert(address.clone(), link);
         }
@@ -254,6 +254,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                     false => debug!("connected to {address}"),
                 }
                 (pause, in_a_row, failures, last) = (BACKOFF.0, 0, 0, Some(connected));
+                name.known = last;
                 let opened = Instant::now();
                 tokio::select! {
                     Err(error) = carry(stream, keys, frames, &queue) => {
@@ -265,7 +266,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                         if !is_seed() {
                             info!("{address} no longer resolves to {connected}; reconnecting");
                         }
-                        (last, name.left) = (None, Some(connected).filter(|_| is_seed()));
+                        (last, name.known, name.left) = (None, None, Some(connected).filter(|_| is_seed()));
                     }
                 }
             }

@@ -39,6 +39,8 @@ pub struct Name {
     pub resolver: Resolver,
     /// The address that the link left last. The next connection starts with the address after it.
     pub left: Option<SocketAddr>,
+    /// The address that worked last, even if a greeting has failed there since. It replaces a lookup that has failed.
+    pub known: Option<SocketAddr>,
 }
 
 impl Name {
@@ -61,7 +63,9 @@ impl Name {
         {
             return Ok(stream);
         }
-        let mut addresses = if let Ok(found) = prompt { found } else { lookup.await }?;
+        let found = if let Ok(found) = prompt { found } else { lookup.await };
+        let untried = self.known.filter(|_| last.is_none());
+        let mut addresses = found.or_else(|error| untried.map(|known| Vec::from([known])).ok_or(error))?;
         if let Some(left) = self.left {
             addresses
                 .order_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));

@@ -23,7 +23,8 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use crate::base::id::{ClusterId, NodeId};
-use crate::base::limits::{FRAME_MAX, MEMBERS_MAX, frame_max};
+use crate::base::limits::MEMBERS_MAX;
+use crate::node::message::Message;
 use crate::node::wire::{self, WireError};
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::Serve;
@@ -41,18 +42,19 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Peers {
     cluster: ClusterId,
     trust: Trust,
-    /// The maximum frame length, in bytes.
-    frame_max: usize,
     /// The maximum number of connections.
     max: usize,
     inbox: Inbox,
     open: Arc<Mutex<Connections>>,
 }
 
-/// The open connections that have delivered a frame, each with its sender and its serial number.
+/// A connection's sender, whether it has carried more than plain gossip, and its serial number.
+type Connection = (NodeId, bool, u64);
+
+/// The open connections that have delivered a frame.
 #[derive(Debug, Default)]
 struct Connections {
-    open: BTreeSet<(NodeId, u64)>,
+    open: BTreeSet<Connection>,
     count: u64,
     /// When a failed connection was last logged, and its error.
     logged: Option<(Instant, String)>,
@@ -69,17 +71,25 @@ impl Connections {
         is_due
     }
 
-    fn add(&mut self, node: NodeId) -> (NodeId, u64) {
+    fn add(&mut self, node: NodeId) -> Connection {
         self.count += 1;
-        self.open.insert((node, self.count));
-        (node, self.count)
+        self.open.insert((node, false, self.count));
+        (node, false, self.count)
     }
 
-    /// Removes a connection and returns whether it was the sender's newest. After a partition, an older connection
-    /// may stay half open for a minute, so its end says nothing about the sender.
-    fn remove(&mut self, (node, serial): (NodeId, u64)) -> bool {
-        self.open.remove(&(node, serial));
-        self.open.range((node, serial)..=(node, u64::MAX)).next().is_none()
+    /// Ranks a connection above those that carry only plain gossip. A link to a seed's name is such a connection, and
+    /// its sender closes it regularly to try the name's next address.
+    fn promote(&mut self, connection: &mut Connection) {
+        self.open.remove(connection);
+        connection.1 = true;
+        self.open.insert(*connection);
+    }
+
+    /// Removes a connection and returns whether it was the sender's newest of the highest rank. After a partition, an
+    /// older connection may stay half open for a minute, so its end says nothing about the sender.
+    fn remove(&mut self, connection: Connection) -> bool {
+        self.open.remove(&connection);
+        self.open.range(connection..=(connection.0, true, u64::MAX)).next().is_none()
     }
 }
 
@@ -164,12 +174,10 @@ impl fmt::Display for Refused {
 }
 
 impl Peers {
-    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers may exceed the
-    /// node's frame limit, because their `value_max` may be higher. Without authentication, anyone could send oversized
-    /// frames, so the node's own limit applies.
-    pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
-        let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
-        Peers { cluster, trust, frame_max, max: MEMBERS_MAX, inbox, open: Arc::default() }
+    /// Creates the server. The frame limit does not depend on `value_max`, because merges can take any key far beyond
+    /// its size limit, and a frame that is refused once would be refused for ever.
+    pub fn new(cluster: ClusterId, trust: Trust, inbox: Inbox) -> Peers {
+        Peers { cluster, trust, max: MEMBERS_MAX, inbox, open: Arc::default() }
     }
 
     /// Limits the number of connections.
@@ -181,8 +189,8 @@ impl Peers {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn close(&self, pinned: Option<(NodeId, u64)>) {
-        if let Some((node, _)) = pinned.filter(|&connection| self.connections().remove(connection)) {
+    fn close(&self, pinned: Option<Connection>) {
+        if let Some((node, ..)) = pinned.filter(|&connection| self.connections().remove(connection)) {
             self.inbox.deliver(Event::PeerClosed(node));
         }
     }
@@ -193,7 +201,7 @@ impl Peers {
         &self,
         mut stream: Incoming<impl AsyncRead + Unpin>,
         patience: Duration,
-        pinned: &mut Option<(NodeId, u64)>,
+        pinned: &mut Option<Connection>,
     ) -> io::Result<()> {
         let mut input = Vec::new();
         // The first frame's timeout starts immediately, so a connection that sends nothing is eventually closed.
@@ -219,20 +227,21 @@ impl Peers {
 
     /// Moves all complete frames from the front of `input` into the inbox and returns whether there were any. All
     /// frames must come from the `pinned` node, which is the sender of the first frame.
-    fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<(NodeId, u64)>) -> Result<bool, Refused> {
+    fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<Connection>) -> Result<bool, Refused> {
         let mut used = 0;
         while let Some(length) = wire::frame_length(&input[used..])? {
-            if length > self.frame_max {
-                return Err(WireError::Length.into());
-            }
             let Some(frame) = input.get(used..used + length) else { break };
             let (sender, message) = wire::decode(self.cluster, frame)?;
-            let (first, _) = *pinned.get_or_insert_with(|| {
+            let connection = pinned.get_or_insert_with(|| {
                 self.inbox.deliver(Event::PeerConnected(sender.node));
                 self.connections().add(sender.node)
             });
+            let (first, is_promoted, _) = *connection;
             if sender.node != first {
                 return Err(Refused::Sender { first, then: sender.node });
+            }
+            if !is_promoted && !matches!(message, Message::Gossip(_)) {
+                self.connections().promote(connection);
             }
             // If the inbox is full, the frame is dropped, as it might be on an unreliable network.
             let _lost = self.inbox.offer_peer(sender, message, length);
@@ -251,10 +260,9 @@ impl Peers {
 mod tests {
     use super::*;
     use crate::base::id::Generation;
-    use crate::node::message::Message;
+    use crate::base::limits::FRAME_MAX;
     use crate::node::wire::Sender;
     use crate::real::host::inbox::{self, Event, Outlet};
-    use crate::real::peers::secret::{Secret, Secrets};
     use crate::ring::layout::LayoutId;
     use tokio::io::{AsyncWriteExt, DuplexStream};
 
@@ -274,7 +282,7 @@ mod tests {
 
     fn peers() -> (Peers, Outlet) {
         let (inbox, outlet) = inbox::new();
-        (Peers::new(CLUSTER, Trust::default(), 1 << 10, inbox), outlet)
+        (Peers::new(CLUSTER, Trust::default(), inbox), outlet)
     }
 
     /// Returns a connection that has completed its greeting, in a cluster without a secret.
@@ -323,6 +331,14 @@ mod tests {
         assert_eq!(reported, [false, true]);
     }
 
+    #[test]
+    fn the_end_of_a_link_to_a_seed_is_not_reported_while_the_main_link_is_open() {
+        let mut connections = Connections::default();
+        let [mut main, seed] = [(); 2].map(|()| connections.add(SENDER.node));
+        connections.promote(&mut main);
+        assert_eq!([seed, main].map(|connection| connections.remove(connection)), [false, true]);
+    }
+
     fn frame_of(node: u64, generation: u32) -> Vec<u8> {
         let sender = Sender { node: NodeId(node), generation: Generation::nth(generation), ..SENDER };
         let mut frame = Vec::new();
@@ -353,21 +369,11 @@ mod tests {
         assert_eq!(taken.collect::<Vec<_>>(), [(1, 2), (1, 3), (1, 2)]);
     }
 
-    /// If a node with no secret did not enforce its own frame limit, anyone could make it buffer oversized frames.
     #[test]
-    fn frames_over_the_nodes_own_limit_are_accepted_only_with_a_secret() {
-        let secret = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
-        for (secrets, value_max, length, fits) in [
-            (Secrets::default(), 1 << 10, 4 << 20, true),
-            (Secrets::default(), 1 << 10, (4 << 20) + 1, false),
-            (Secrets::default(), 1 << 20, FRAME_MAX, true),
-            (secret.clone(), 1 << 10, FRAME_MAX, true),
-            (secret, 1 << 10, FRAME_MAX + 1, false),
-        ] {
-            let (inbox, _outlet) = inbox::new();
+    fn the_longest_valid_frame_is_accepted_without_a_secret() {
+        for (length, taken) in [(FRAME_MAX, Ok(false)), (FRAME_MAX + 1, Err(WireError::Length.into()))] {
             let mut input = (length as u32).to_le_bytes().to_vec();
-            let taken = Peers::new(CLUSTER, secrets.into(), value_max, inbox).take(&mut input, &mut None);
-            assert_eq!(taken, if fits { Ok(false) } else { Err(WireError::Length.into()) }, "{length}");
+            assert_eq!(peers().0.take(&mut input, &mut None), taken, "{length}");
         }
     }
 

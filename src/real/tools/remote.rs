@@ -87,7 +87,7 @@ impl Remote {
 
     /// Connects to the node, giving each of its addresses `patience` to answer.
     pub async fn connect(&self, patience: Duration) -> io::Result<Transport> {
-        let stream = Name { text: self.address.clone(), resolver: names::system, left: None }
+        let stream = Name { text: self.address.clone(), resolver: names::system, left: None, known: None }
             .connect(None, patience)
             .await?;
         let Some(tls) = &self.tls else { return Ok(Transport::Plain(stream)) };
