@@ -750,8 +750,10 @@ impl ClusterView {
         // A member cannot accuse itself. An accusation against an unknown member can safely be ignored, because the
         // accuser will repeat it.
         let index = self.members.index_of(node).filter(|_| node != from)?;
-        let member = &self.members[index];
-        if last < (member.card.generation, member.heartbeat) {
+        let known = (self.members[index].card.generation, self.members[index].heartbeat);
+        // An accuser does not pass on the member's last heartbeat, so an observer that has missed it never catches up.
+        let is_accuser = self.charges.get(&node).is_some_and(|charges| charges.has(self.me.card.node));
+        if last < known && !is_accuser {
             // `from` has missed a more recent sign of life from the accused member.
             if self.vouched(node).is_none() && !self.rumours.has(index) {
                 self.rumours.start(index);
@@ -761,7 +763,7 @@ impl ClusterView {
         if self.vouched(node).is_some() {
             self.rumours.count(index, self.count());
         }
-        self.charges.entry(node).or_default().hear(from, last, now);
+        self.charges.entry(node).or_default().hear(from, last.max(known), now);
         self.judge(index)
     }
 

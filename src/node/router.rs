@@ -158,11 +158,7 @@ impl Node {
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
         match timer {
             _ if self.at.duplicates.is_asking() && timer.involves_peers() => {}
-            Timer::Heartbeat => {
-                for node in self.cluster.beat(self.at.hints.targets(), &self.shared.config, env) {
-                    self.shared.arrivals.forget(node);
-                }
-            }
+            Timer::Heartbeat => self.cluster.beat(self.at.hints.targets(), &mut self.shared, env),
             Timer::Proposal => {
                 self.follow(env, layouts::look_after);
                 self.follow(env, layouts::propose);
@@ -197,9 +193,7 @@ impl Node {
         }
         life::settle(durable, &mut self.shared, &mut self.at, env)?;
         if !env.is_followed {
-            let (witness, store) = (&mut self.cluster.witness, &mut self.at.replica.store);
-            witness.precede_repair(self.at.repair.table.file(), store, env.disk);
-            witness.follow(store, env.disk);
+            self.cluster.witness.follow(self.at.repair.table.file(), &mut self.at.replica.store, env.disk);
             self.act(env, Mechanisms::request_work)?;
         }
         self.at.replica.check()

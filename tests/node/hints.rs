@@ -70,9 +70,9 @@ fn a_hint_is_stored_for_each_replica_that_misses_the_deadline() {
     assert_eq!(hints(&table), 2);
 }
 
-/// If the coordinator crashed before its sync, it would lose the write and could reuse the write's dot.
+/// If the coordinator crashed before its sync, its next dot would cover a write that survives only in the hints.
 #[test]
-fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
+fn hints_wait_until_a_replica_has_synced_the_write() {
     let mut table = Table::new(5);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[1..]);
@@ -80,7 +80,7 @@ fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
     table.slow_disks.insert(replicas[0]);
     let tag = table.ask(replicas[0], put("key", "value"));
     table.deliver();
-    assert_eq!(hints(&table), 2);
+    assert_eq!(hints(&table), 0);
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[0], Ok(()));
     let reply = &table.replies[&tag];

@@ -109,8 +109,8 @@ fn a_counter_that_rests_between_sweeps_keeps_one_part_per_replica() {
     assert!(counter.clock().floor() > 8 && counter.parts().len() <= 3, "{counter:?}");
 }
 
-/// The increment is concurrent with the delete, so its part still includes the deleted count. Its coordinator loses it
-/// in a crash, and it survives only in a hint that is too recent to hold up the sweep.
+/// The increment is concurrent with the delete, so its part still includes the deleted count. Its coordinator restarts
+/// from a snapshot, so it survives only in a hint that is too recent to hold up the sweep.
 #[test]
 fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
     let mut table = Table::with(4, |config| (config.sweep_every, config.hint_age_max) = (EVERY, EVERY));
@@ -124,12 +124,11 @@ fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
     // The hint for the delete expires, and the sweep proceeds until it has to compare `a` with the other replicas.
     table.advance(Duration::from_secs(60));
 
-    table.slow_disks.insert(a);
+    let snapshot = table.disks[&a].clone();
     table.cut.extend([(keeper, b), (keeper, c)]);
-    table.ask(a, count(1));
-    table.advance(Duration::from_millis(300));
+    table.request(a, count(1));
     let config = table.crash(a);
-    table.slow_disks.clear();
+    table.disks.insert(a, snapshot);
     table.cut.retain(|&(from, _)| from == keeper);
     table.boot(config).expect("it starts");
     table.advance(Duration::from_secs(60));

@@ -218,33 +218,32 @@ impl Cluster {
     }
 
     /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
-    /// `hints_for`, the nodes for which this node keeps hints. Returns the nodes that it has just forgotten.
-    pub fn beat(&mut self, hints_for: Vec<NodeId>, config: &Config, env: &mut Env) -> Vec<NodeId> {
-        let forgotten = self.forget_former(Duration::from_millis(config.limits.former_millis), env);
+    /// `hints_for`, the nodes for which this node keeps hints.
+    pub fn beat(&mut self, hints_for: Vec<NodeId>, shared: &mut Shared, env: &mut Env) {
+        self.forget_former(shared, env);
         self.view.keep_for(hints_for);
         self.view.is_backlogged = env.is_followed;
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
-        forgotten
     }
 
-    /// Forgets the nodes that have been silent and outside the layouts for `patience`, and returns them.
-    fn forget_former(&mut self, patience: Duration, env: &mut Env) -> Vec<NodeId> {
-        let Some(history) = &self.notes.history else { return Vec::new() };
+    /// Forgets the nodes that have been silent and outside the layouts for a long time.
+    fn forget_former(&mut self, shared: &mut Shared, env: &mut Env) {
+        let Some(history) = &self.notes.history else { return };
+        let patience = Duration::from_millis(shared.config.limits.former_millis);
         let layouts = || history.layouts().iter().chain(self.notes.vote.accepted());
         let absent = self.view.silent().filter(|&node| layouts().all(|layout| layout.member(node).is_none()));
         // A node that is cut off from most members may have an old layout, and would forget the newer members.
         let is_in_touch = self.view.is_in_touch(history.newest());
-        let forgotten = self.departed.round(absent.filter(|_| is_in_touch), patience, env.now.mono);
-        for &node in &forgotten {
+        for node in self.departed.round(absent.filter(|_| is_in_touch), patience, env.now.mono) {
             let changes = self.view.forget(node);
             self.note_changes(&changes, env.out);
             self.links.clear(node);
+            shared.arrivals.forget(node);
             self.seeds.iter_mut().for_each(|seed| seed.forget(node));
             env.out.addresses.push((node, None));
             env.out.facts.push(Fact::NodeForgotten);
         }
-        forgotten
     }
 
     /// Returns whether this node has been removed from the cluster.

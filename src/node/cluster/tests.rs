@@ -80,7 +80,7 @@ fn a_node_is_elected_founder_only_while_its_seeds_are_up() {
             bench.pass(bench.shared.config.gossip_every);
             cluster.beat(
                 Vec::new(),
-                &bench.shared.config,
+                &mut bench.shared,
                 &mut Env::new(bench.now, &mut bench.disk, &mut bench.out),
             );
         }
@@ -218,7 +218,7 @@ fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
         hear_at(&mut cluster, &mut bench, 6, 6);
         cluster.beat(
             Vec::new(),
-            &bench.shared.config,
+            &mut bench.shared,
             &mut Env::new(bench.now, &mut bench.disk, &mut bench.out),
         );
     }

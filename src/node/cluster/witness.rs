@@ -171,8 +171,10 @@ impl Witness {
         (testimony != Testimony::default() && view.version(node).is_some()).then_some(testimony)
     }
 
-    /// Follows the log at the end of a step. If a sync is due anyway, it also covers the new marks.
-    pub fn follow(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+    /// Follows the log at the end of a step, and the table that is being `repaired`. If a sync is due anyway, it also
+    /// covers the new marks.
+    pub fn follow(&mut self, repaired: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
+        self.precede_repair(repaired, store, disk);
         // A generation that a crash could erase from `runs` must leave no marks, or they would cause a false alarm.
         self.reached = store.last_durable().filter(|&last| self.recorded.is_some_and(|note| note < last));
         if !self.unsaved.is_empty() && store.engine.written() < store.appended() {
@@ -193,7 +195,7 @@ impl Witness {
 
     /// Writes the notes again when the repair of a `table` begins, because it drops those in damaged blocks. Reading
     /// them would not tell which ones these are: the cache may still hold an intact copy of a block.
-    pub fn precede_repair(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
+    fn precede_repair(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
         if core::mem::replace(&mut self.repaired, table) == table || table.is_none() {
             return;
         }

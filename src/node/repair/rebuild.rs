@@ -445,12 +445,17 @@ impl RebuildTask {
                 || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
                 || (self.failing.contains(&node) && self.transfer.compared().has_sent(node, slot))
         };
+        // A node may have returned since it was given up, and a late abort can leave it with the only copy of a slot.
+        let is_sending = |&node: &NodeId| {
+            !self.transfer.compared().has_sent(node, slot) && !self.transfer.is_absent(node, ctx)
+        };
         let is_enough = |set: &[NodeId]| {
             let left = || set.iter().copied().filter(|&node| !is_lost(node));
             let is_intact =
                 |&node: &NodeId| has_sent(node) && !self.transfer.compared().is_damaged(node, slot);
             // If too many replicas in a set are lost or damaged, data from all the remaining replicas is enough.
-            (left().filter(is_intact).count() > set.len() / 2 || left().all(has_sent))
+            let has_rest = || left().all(has_sent) && !set.iter().any(is_sending);
+            (left().filter(is_intact).count() > set.len() / 2 || has_rest())
                 && set.iter().all(|&node| has_sent(node) || is_dispensable(node))
         };
         placement.fetches(me, slot) && placement.older_sets(slot).all(is_enough)

@@ -20,15 +20,13 @@ use crate::storage::{KeyRange, OnDamage, ReadError};
 pub struct Reindex {
     /// The engine key at which the scan resumes; `None` if the indexes are complete.
     next: Option<Vec<u8>>,
-    /// Whether the note has yet to be written, because the log rejected it.
-    is_unrecorded: bool,
 }
 
 impl Reindex {
     /// Starts the scan again if an earlier run did not finish it. The repair of a damaged note starts it too.
     pub fn open(store: &mut Store, disk: &mut dyn Disk) -> Reindex {
         let is_unfinished = store.note(keyspace::REINDEX, disk) != Ok(false);
-        Reindex { next: is_unfinished.then(Vec::new), is_unrecorded: false }
+        Reindex { next: is_unfinished.then(Vec::new) }
     }
 
     pub fn is_running(&self) -> bool {
@@ -50,36 +48,34 @@ impl Reindex {
             || keys.any(|key| key.index(store, disk).is_err())
         {
             self.next = Some(Vec::new());
-            self.record(store, disk);
+            record(store);
         } else if may_have_promises(store, disk) {
             // The repair may drop a register, and then only a sweep can remove its promise.
             self.next = self.next.take().into_iter().chain([keyspace::promises_range().0]).min();
-            self.record(store, disk);
+            record(store);
         }
-    }
-
-    /// Writes the note. The repair must proceed even if the log rejects writes, because the damage may be blocking
-    /// compaction. In that case, each round tries again.
-    fn record(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        self.is_unrecorded = store.write(keyspace::REINDEX, &true, disk).is_err();
     }
 
     /// Indexes the next batch of keys. After an error, the next round resumes at the same key.
     pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
-        if self.is_unrecorded {
-            self.record(store, ctx.disk);
-        }
         let Some(from) = self.next.as_ref().filter(|_| !store.engine.is_damaged()) else { return };
         let Ok((keys, next)) = scan(from, ctx.config.limits.recount_entries, store, ctx.disk) else { return };
         let failed = keys.into_iter().find(|key| key.index(store, ctx.disk).is_err());
         self.next = failed.map(|key| key.engine_key).or(next);
         if self.next.is_none() {
-            self.is_unrecorded = false;
             // A note that stays behind only causes another scan after the next restart.
             store.engine.put(keyspace::REINDEX, None, ctx.disk).ok();
             ctx.fact(Fact::IndexesRebuilt);
         }
     }
+}
+
+/// Writes the note even if the log rejects other writes. The repair cannot wait for that to end, because the damage may
+/// be blocking compaction, and a note that is only in memory would not survive a restart.
+fn record(store: &mut Store) {
+    let mut note = Vec::new();
+    keyspace::encode_value(&true, &mut note);
+    store.engine.add_to_frame(keyspace::REINDEX, Some(&note));
 }
 
 fn may_have_promises(store: &mut Store, disk: &mut dyn Disk) -> bool {

@@ -226,7 +226,8 @@ impl TableRepair {
         let Some(entries) = job.entries(is_patient, replica, ctx) else { return };
         let prepare = || {
             self.reindex.prepare(&job.suspect.ranges, &entries, &mut replica.store, ctx.disk);
-            fence::raise(&mut replica.store, ctx)
+            let indexed = replica.store.appended();
+            fence::raise(&mut replica.store, ctx).max(indexed)
         };
         if *job.fenced.get_or_insert_with(prepare) > durable {
             return;

@@ -110,8 +110,8 @@ impl Engine {
         self.journal = Some(journal);
     }
 
-    /// Adds a write to the current frame, even if that frame is full.
-    pub(super) fn add_to_frame(&mut self, key: &[u8], value: Option<&[u8]>) {
+    /// Adds a write to the current frame, even if that frame is full or the engine is rejecting writes.
+    pub fn add_to_frame(&mut self, key: &[u8], value: Option<&[u8]>) {
         if matches!(self.status, EngineStatus::Open) {
             self.wal.append((key, value), usize::MAX);
             Arc::make_mut(&mut self.active).insert(key, value);

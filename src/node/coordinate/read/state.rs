@@ -186,10 +186,13 @@ impl Read {
 
     /// Returns whether this node is reading an expired key for itself, and half of the replicas that have replied hold
     /// the result. Such a read needs every reply, but must not wait for a full disk to store the expired value.
+    ///
+    /// A live result needs no holders, because nothing is deleted. If that read failed, its retry would settle for a
+    /// quorum, which may consist of the very replicas that have no room for the key's new lifetime.
     fn is_enough_for_expiry(&self, goal: &Goal, ctx: &Context) -> bool {
+        let holders = || self.tally.replicas().count(|node| goal.holders.contains(&node));
         matches!(self.asker, Asker::Peer { node, .. } if node == ctx.me())
-            && self.tally.replicas().count(|node| goal.holders.contains(&node))
-                >= goal.merged.div_ceil(2).max(1)
+            && (holders() >= goal.merged.div_ceil(2).max(1) || goal.siblings.is_live(ctx.now.wall))
     }
 
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {

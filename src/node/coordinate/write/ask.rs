@@ -32,12 +32,13 @@ use crate::node::replica::numbering::Certainty;
 use crate::node::request::{Command, Expiry, Rejection, Request};
 use crate::quorum::need::{Demand, Knob, Mask, Replicas, Shortfall, shortfall};
 use crate::quorum::tally::Level;
+use crate::ring::layout::LayoutId;
 use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
 const PARKED_SHARE: u64 = 4;
-/// An edit that would discard expired data waits for a majority for its timeout divided by this number.
-const EXPIRED_SHARE: u64 = 4;
+/// An edit that a stale copy would spoil for good waits for a majority for its timeout divided by this number.
+const DOUBT_SHARE: u64 = 4;
 
 /// A write that is waiting for answers from the other replicas, or is parked.
 #[derive(Clone, Debug, Hash)]
@@ -48,6 +49,8 @@ pub struct Question {
     pub consistency: Consistency,
     /// The zone of the node that the client contacted.
     pub zone: Zone,
+    /// The newest layout when the query was sent.
+    layout: LayoutId,
     started: Instant,
     pub deadline: Instant,
     late: Instant,
@@ -84,7 +87,7 @@ pub enum Learned {
     /// How certain this node now is of its own earlier writes to the key, and the series below which all writes to
     /// the key are known to have been deleted.
     Own(Certainty, u32),
-    /// The key's replicas have changed or the write was parked, so it has to start over.
+    /// The layout has changed or the write was parked, so it has to start over.
     Moved,
     /// This node has caught up as far as the request requires, by means of this query.
     Latest(OpId),
@@ -108,7 +111,6 @@ pub fn must_catch_up(
         Command::Edit { edits } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
             let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
-            let needs_latest = |edit: &Edit| edit.removes() || matches!(edit.update, Update::Expire(_));
             edits.iter().any(needs_latest) && route.placement.replicas(route.slot).iter().any(is_usable)
                 || is_behind()
         }
@@ -117,6 +119,11 @@ pub fn must_catch_up(
         _ => false,
     };
     must.then(|| write_quorum(route, consistency, ctx))?
+}
+
+/// Returns whether `edit` would have no effect on a copy that lacks the latest writes.
+fn needs_latest(edit: &Edit) -> bool {
+    edit.removes() || matches!(edit.update, Update::Expire(_))
 }
 
 /// Like [`must_catch_up`], but an edit also catches up before it discards expired data if all replicas have been silent
@@ -177,6 +184,7 @@ impl Question {
             request: request.clone(),
             consistency: *consistency,
             zone: route.zone.clone(),
+            layout: route.placement.id(),
             started,
             deadline,
             late: ctx.wait(op, patience),
@@ -206,19 +214,25 @@ impl Question {
         }
     }
 
-    /// Returns whether the query needs a quorum of replicas that have since changed.
+    /// Returns whether the query has to start over. Replicas do not answer a query from an outdated layout, so giving
+    /// up on them would leave the write with a stale copy. The end of a change can also outdate the quorum.
     fn has_moved(&self, ctx: &Context) -> bool {
-        let (Some(quorum), Some(placement)) = (&self.quorum, ctx.placement) else { return false };
-        Route { placement, slot: slot_of(&self.request.key), zone: &self.zone }.replicas() != quorum.replicas
+        let Some(placement) = ctx.placement.filter(|_| !self.is_parked) else { return false };
+        let route = Route { placement, slot: slot_of(&self.request.key), zone: &self.zone };
+        placement.id() != self.layout
+            || self.quorum.as_ref().is_some_and(|it| it.replicas != route.replicas())
     }
 
-    /// Returns whether it is too early to give up, because only a minority of the copies say that the key has expired.
+    /// Returns whether it is too early to give up, because only a minority of the copies say that the key has expired
+    /// or what there is to remove. The late replicas would go on to acknowledge an edit that has missed its effect.
     /// Nodes that have stopped or have long been silent get no extra time, or every such edit would stall.
-    fn doubts_expiry(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
+    fn doubts_copy(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
+        let is_fragile = self.quorum.is_some()
+            && matches!(&self.request.command, Command::Edit { edits } if edits.iter().any(needs_latest));
         ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2)
             && self.waits_for.iter().any(|&node| ctx.may_respond(node))
-            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(EXPIRED_SHARE)
-            && discards_expired(&self.request, replica, ctx)
+            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
+            && (is_fragile || discards_expired(&self.request, replica, ctx))
     }
 
     /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.
@@ -379,12 +393,12 @@ impl Questions {
         ctx: &mut Context,
     ) -> Option<(Question, Learned)> {
         let question = self.0.get_mut(&op)?;
-        if !matches!(question.learned(), Learned::TooLittle(_)) && !question.doubts_expiry(replica, ctx) {
-            return self.give_up(op, ctx);
-        }
         if question.has_moved(ctx) {
             ctx.fact(Fact::RequestMoved);
             return self.end(op, ctx).map(|(question, _)| (question, Learned::Moved));
+        }
+        if !matches!(question.learned(), Learned::TooLittle(_)) && !question.doubts_copy(replica, ctx) {
+            return self.give_up(op, ctx);
         }
         for &node in &question.waits_for {
             ctx.resend(node, Message::Fetch { op, key: question.request.key.clone(), digest: false });
@@ -393,10 +407,10 @@ impl Questions {
         None
     }
 
-    /// Makes each query whose replicas have changed [hurry](Questions::hurry) at once.
+    /// Makes each query that has to start over [hurry](Questions::hurry) at once.
     pub fn relocate(&mut self, ctx: &mut Context) {
         for (&op, question) in &mut self.0 {
-            if matches!(question.learned(), Learned::TooLittle(_)) && question.has_moved(ctx) {
+            if question.has_moved(ctx) {
                 ctx.end_wait(op, question.late);
                 question.late = ctx.wait(op, Duration::ZERO);
             }

@@ -143,6 +143,12 @@ impl WriteOp {
         (is_told || all_have_replied()) && self.keepers.is_empty() && self.tally.is_met()
     }
 
+    /// Returns whether a second round may still begin. After a pause, a reply can get ahead of the deadline's timer,
+    /// and may report a write that began long after the client gave up on this one.
+    pub fn is_timely(&self, ctx: &Context) -> bool {
+        ctx.now.mono < self.deadline
+    }
+
     /// Records the versions that a node already stores and that the write does not cover.
     pub fn note_beside(&mut self, beside: Option<&Siblings>) {
         if let Some(beside) = beside.filter(|beside| !self.would_undo(beside)) {

@@ -58,8 +58,9 @@ pub const TABLE: &[Spec] = &[
     })
     .but(numbers::ANSWER),
     Spec::new("HINCRBYFLOAT", 4, "write denyoom fast", ONE, hincrbyfloat).but(
-        "A concurrent change to the field through another node can be lost. For numeric limits, see \
-              `INCRBYFLOAT`.",
+        "A concurrent change to the field through another node can be lost. It waits for a hash that \
+         expires within 50 ms. If its write takes longer than that, the old total can outlive the hash. For \
+         numeric limits, see `INCRBYFLOAT`.",
     ),
     Spec::new("HRANDFIELD", -2, "readonly", ONE, hrandfield),
 ];

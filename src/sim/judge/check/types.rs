@@ -39,14 +39,9 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::check::types::edits::{Edit, Edits, Known, Shown};
 use crate::sim::judge::check::types::elements::Elements;
 use crate::sim::judge::check::types::removals::Removals;
-use crate::sim::judge::check::types::sums::Sums;
+use crate::sim::judge::check::types::sums::{MAYBE_DELETED_MAX, MAYBE_MAX, Sums};
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{self, End, Kind, Operation};
-
-/// The check tries every subset of the uncertain increments if there are at most this many.
-const MAYBE_MAX: usize = 16;
-/// The same limit for a key that has been deleted. Such a key tends to have many uncertain increments at every read.
-const MAYBE_DELETED_MAX: usize = 8;
 
 /// Checks the values that clients read from edited keys. Returns `None` if the history has no edits.
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {

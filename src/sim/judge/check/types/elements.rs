@@ -8,10 +8,9 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::MAYBE_DELETED_MAX;
 use super::edits::{Edit, Edits, Known, Shown};
 use super::removals::Removals;
-use super::sums::Sums;
+use super::sums::{MAYBE_DELETED_MAX, Sums};
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::sorted::{SortedMap, SortedSet};
@@ -88,8 +87,8 @@ impl<'a> Elements<'a> {
         }
     }
 
-    /// Checks the counters among `values`: either the key itself, or fields that have been incremented. `stands` returns
-    /// whether the reader may still see the value of a put or an assignment.
+    /// Checks the counters among `values`: either the key itself, or fields that have been incremented. `stands`
+    /// returns whether the reader may still see the value of a put or an assignment.
     fn judge_sums(
         &self,
         key: &Edits,

@@ -8,6 +8,11 @@ use super::edits::{Edit, Known};
 use crate::base::sorted::SortedSet;
 use crate::sim::judge::check::finding::Finding;
 
+/// The check tries every subset of the uncertain increments if there are at most this many.
+pub(super) const MAYBE_MAX: usize = 16;
+/// The same limit for a key that has been deleted. Such a key tends to have many uncertain increments at every read.
+pub(super) const MAYBE_DELETED_MAX: usize = 8;
+
 pub(super) struct Sums {
     /// The sum of the increments that certainly count.
     sure: i64,
