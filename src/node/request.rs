@@ -10,7 +10,7 @@ use crate::base::few::Few;
 use crate::base::id::RequestId;
 use crate::base::time::WallTime;
 use crate::causal::dot::Dot;
-use crate::causal::types::edit::{Edit, EditError};
+use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::Holds;
 use crate::causal::types::view::View;
 use crate::causal::{context, register};
@@ -107,6 +107,17 @@ impl Command {
     /// work on a key that is full, or that was written under a higher limit.
     pub fn adds_no_data(&self) -> bool {
         matches!(self, Command::Edit { edits } if !edits.iter().any(Edit::adds))
+    }
+
+    /// Returns whether the write misses its effect if its coordinator lacks the key's latest data: a removal finds
+    /// nothing to remove, a new expiry time finds no value, and a put finds no expiry time to keep.
+    pub fn needs_latest(&self) -> bool {
+        match self {
+            Command::Edit { edits } => {
+                edits.iter().any(|edit| edit.removes() || matches!(edit.update, Update::Expire(_)))
+            }
+            _ => matches!(self, Command::Put { expiry: Expiry::Keep, .. }),
+        }
     }
 
     pub fn is_write(&self) -> bool {

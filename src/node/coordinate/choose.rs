@@ -21,6 +21,7 @@ use crate::node::message::Message;
 use crate::node::replica::{Replica, votes};
 use crate::node::request::{Command, Expiry, Rejection};
 use crate::quorum::need::{Knob, shortfall};
+use crate::quorum::tally::Level;
 use crate::ring::preference;
 
 /// Returns the first other replica, in preference order, that has not gone silent. If all have gone silent, falls back
@@ -90,8 +91,11 @@ pub fn must_stand_in(
     let is_blind =
         matches!(command, Command::Put { context: None, expiry: Expiry::Never | Expiry::At(_), .. });
     let is_out = |node| is_absent(node) || is_blind && tried.contains(node);
+    // Replicas that turn out to be reachable would acknowledge a write without effect, and even count towards PW.
+    let is_hopeful = |&node: &NodeId| ctx.may_respond(node) && !ctx.is_overdue(node);
     if !consistency.sloppy
         || !replicas.iter().all(is_out)
+        || command.needs_latest() && (consistency.pw != Level::Count(0) || replicas.iter().any(is_hopeful))
         || route.placement.layout().member(ctx.me()).is_none()
     {
         return false;

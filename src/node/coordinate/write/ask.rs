@@ -18,7 +18,6 @@ use alloc::vec::Vec;
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
-use crate::causal::types::edit::{Edit, Update};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -37,7 +36,7 @@ use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
 const PARKED_SHARE: u64 = 4;
-/// An edit that a stale copy would spoil for good waits for a majority for its timeout divided by this number.
+/// A [fragile](is_fragile) write waits for a majority for its timeout divided by this number.
 const DOUBT_SHARE: u64 = 4;
 
 /// A write that is waiting for answers from the other replicas, or is parked.
@@ -108,10 +107,10 @@ pub fn must_catch_up(
 ) -> Option<Quorum> {
     let is_behind = || ctx.awaits_hints(ctx.me()) && certainty(route, ctx) != Certainty::Alone;
     let must = match command {
-        Command::Edit { edits } if consistency.sloppy => {
+        Command::Edit { .. } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
             let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
-            edits.iter().any(needs_latest) && route.placement.replicas(route.slot).iter().any(is_usable)
+            command.needs_latest() && route.placement.replicas(route.slot).iter().any(is_usable)
                 || is_behind()
         }
         Command::Delete { context: None } => !consistency.sloppy || is_behind(),
@@ -121,13 +120,8 @@ pub fn must_catch_up(
     must.then(|| write_quorum(route, consistency, ctx))?
 }
 
-/// Returns whether `edit` would have no effect on a copy that lacks the latest writes.
-fn needs_latest(edit: &Edit) -> bool {
-    edit.removes() || matches!(edit.update, Update::Expire(_))
-}
-
-/// Like [`must_catch_up`], but an edit also catches up before it discards expired data if all replicas have been silent
-/// for a moment. They may well store the edit, and would then lose data whose lifetime they know to be extended.
+/// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
+/// moment, because they may well acknowledge it.
 pub fn first_quorum(
     request: &Request,
     route: &Route,
@@ -141,16 +135,18 @@ pub fn first_quorum(
     let must = consistency.sloppy
         && certainty(route, ctx) == Certainty::Alone
         && route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.usable(node))
-        && discards_expired(request, replica, ctx);
-    // The extension may have had a higher W than this edit.
+        && is_fragile(request, replica, ctx);
+    // The write that this node has missed may have had a higher W.
     must.then(|| write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx))?
 }
 
-/// Returns whether `request` is an edit that would discard expired data from this node's copy.
-fn discards_expired(request: &Request, replica: &mut Replica, ctx: &mut Context) -> bool {
+/// Returns whether a stale copy would spoil the write for good. That includes an edit that would discard expired data,
+/// because the other replicas may know that the key's lifetime has been extended.
+fn is_fragile(request: &Request, replica: &mut Replica, ctx: &mut Context) -> bool {
     let now = ctx.now.wall;
-    matches!(request.command, Command::Edit { .. })
-        && replica.store.look_at(&request.key, ctx.disk, |held| held.has_expired_data(now)).unwrap_or(false)
+    request.command.needs_latest()
+        || matches!(request.command, Command::Edit { .. })
+            && replica.store.look_at(&request.key, ctx.disk, |held| held.has_expired_data(now)) == Ok(true)
 }
 
 /// Returns the copies that a write quorum needs, unless this node's own copy is enough.
@@ -223,16 +219,14 @@ impl Question {
             || self.quorum.as_ref().is_some_and(|it| it.replicas != route.replicas())
     }
 
-    /// Returns whether it is too early to give up, because only a minority of the copies say that the key has expired
-    /// or what there is to remove. The late replicas would go on to acknowledge an edit that has missed its effect.
-    /// Nodes that have stopped or have long been silent get no extra time, or every such edit would stall.
+    /// Returns whether it is too early to give up, because a [fragile](is_fragile) write has seen only a minority of
+    /// the copies. The late replicas would go on to acknowledge it. Nodes that have stopped or have long been silent
+    /// get no extra time, or every such write would stall.
     fn doubts_copy(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        let is_fragile = self.quorum.is_some()
-            && matches!(&self.request.command, Command::Edit { edits } if edits.iter().any(needs_latest));
         ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2)
             && self.waits_for.iter().any(|&node| ctx.may_respond(node))
             && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
-            && (is_fragile || discards_expired(&self.request, replica, ctx))
+            && is_fragile(&self.request, replica, ctx)
     }
 
     /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.

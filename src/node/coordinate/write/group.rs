@@ -114,9 +114,12 @@ impl Groups {
     ) -> Vec<&'a Question> {
         let Some(edits) = self.get(&leader.key, shared) else { return Vec::new() };
         let (timeout, deadline) = (shared.timeout, ctx.now.mono + shared.timeout);
+        // Any other query may have given up on the replicas sooner than a removal would.
+        let was_patient = !shared.sloppy || leader.command.needs_latest();
         // The answers to the leader's query are recent enough only for edits that had arrived before it.
         let is_informed = |edit: &Question| {
             matches!(learned, Some(Learned::Latest(query)) if edit.op < query)
+                && (was_patient || !edit.request.command.needs_latest())
                 || must_catch_up(&edit.request.command, route, shared, ctx).is_none()
         };
         // Only the write for an increment collects the other nodes' counts.
