@@ -72,6 +72,16 @@ pub fn further_stand_in(
 /// Returns the nodes that keep hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same order, so
 /// the nodes listed first are the most likely to keep hints for keys in this slot.
 pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {
+    keepers_where(|_| true, placement, slot, ctx)
+}
+
+/// Like [`keepers`], but only the nodes that a request `must_ask` count towards its limit.
+pub fn keepers_where(
+    must_ask: impl Fn(NodeId) -> bool,
+    placement: &Placement,
+    slot: Slot,
+    ctx: &Context,
+) -> Vec<NodeId> {
     let known = ctx.view.keepers();
     if known.is_empty() {
         return Vec::new();
@@ -86,7 +96,7 @@ pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> 
         asked += 1;
         asked <= KEEPERS_OF_ONE || replicas.iter().any(|&it| Some(it) != dead && known.keeps(node, it))
     });
-    keepers.take(ctx.config.limits.keepers_asked).collect()
+    keepers.filter(|&node| must_ask(node)).take(ctx.config.limits.keepers_asked).collect()
 }
 
 /// Returns whether `keeper` has hints for a replica of `slot` that responds, and so may answer without knowing them.

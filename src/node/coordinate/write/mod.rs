@@ -37,7 +37,9 @@ use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
-use crate::node::coordinate::seats::{StandIns, dead_first, further_stand_in, has_news, keepers, stand_ins};
+use crate::node::coordinate::seats::{
+    StandIns, dead_first, further_stand_in, has_news, keepers_where, stand_ins,
+};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::group::Groups;
 use crate::node::coordinate::write::hint_budget::HintBudget;
@@ -376,10 +378,9 @@ impl Writes {
         }
         pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
         if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
-            write.keepers = keepers(placement, slot, ctx);
             // A stand-in reports its hints when it acknowledges, but the replicas may meet W before that.
             let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, slot, ctx);
-            write.keepers.retain(|&node| node != me && must_ask(node));
+            write.keepers = keepers_where(|node| node != me && must_ask(node), placement, slot, ctx);
         }
         for &node in &write.keepers {
             ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
