@@ -84,7 +84,8 @@ fn hints_wait_until_a_replica_has_synced_the_write() {
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[0], Ok(()));
     let reply = &table.replies[&tag];
-    assert!(matches!(reply, Outcome::Written { acks: 3, hints: 2, durable: 1, .. }), "{reply:?}");
+    assert!(matches!(reply, Outcome::Written { acks: 2, hints: 1, durable: 1, .. }), "{reply:?}");
+    assert_eq!(hints(&table), 2);
 }
 
 #[test]

@@ -126,7 +126,8 @@ fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
 
     let snapshot = table.disks[&a].clone();
     table.cut.extend([(keeper, b), (keeper, c)]);
-    table.request(a, count(1));
+    table.ask(a, count(1));
+    table.advance(Duration::from_millis(300));
     let config = table.crash(a);
     table.disks.insert(a, snapshot);
     table.cut.retain(|&(from, _)| from == keeper);
