@@ -589,8 +589,8 @@ impl ClusterView {
             at += 1;
         }
         for &node in &self.watched {
-            let beats_slowly = self.members.get(node).is_some_and(|member| member.beats_slowly);
-            if beats_slowly && self.usable(node) && !targets.contains(&node) {
+            let is_due = self.members.get(node).is_some_and(|it| it.beats_slowly || self.is_fading(it));
+            if is_due && self.usable(node) && !targets.contains(&node) {
                 targets.push(node);
             }
         }
@@ -607,6 +607,13 @@ impl ClusterView {
             }
         }
         targets
+    }
+
+    /// Returns whether the next round would suspect a member of a small cluster. All contacts in such a cluster are
+    /// random, so two nodes may miss each other for several rounds while no third node can relay their heartbeats.
+    fn is_fading(&self, member: &Peer) -> bool {
+        self.members.len() <= WATCHED
+            && (self.last_beat + self.every).since(member.advanced) > self.patience()
     }
 
     /// Returns this node's next `count` watchers in round-robin order, or an empty list if all members watch each
