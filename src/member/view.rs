@@ -557,7 +557,7 @@ impl ClusterView {
             gossip.accusations.push(Accusation { accused: node, generation, heartbeat });
         }
         // A silent member is omitted, because any recipient that missed its last heartbeat would mistake that heartbeat
-        // for a sign of life. Suspicion is enough: a node that is cut off accuses late, and can declare nobody down.
+        // for a sign of life. Suspicion is enough: an isolated node accuses late and cannot convict a member alone.
         if self.usable(node) && gossip.others.len() < self.limits.gossip_news {
             gossip.others.push(member.news());
         }
