@@ -12,6 +12,7 @@
 pub mod decide;
 pub mod decision;
 pub mod force;
+pub mod founder;
 pub mod notes;
 pub mod plan;
 pub mod scaling;
@@ -28,14 +29,15 @@ use crate::base::id::{Address, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::base::sorted::SortedMap;
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Duration;
 use crate::disk::{Disk, DiskError};
 use crate::member::departed::Departed;
-use crate::member::gossip::{Card, FOUNDING, Gossip, Join, Standing};
+use crate::member::gossip::{Card, Gossip, Join, Standing};
 use crate::member::links::Links;
 use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
 use crate::node::cluster::decision::{Decision, DecisionStep};
+use crate::node::cluster::founder::Founder;
 use crate::node::cluster::notes::Notes;
 use crate::node::cluster::plan::{IsSilent, Order, Orders};
 use crate::node::cluster::scaling::Scaling;
@@ -56,9 +58,8 @@ use crate::node::replica::surplus::Surplus;
 use crate::node::wire::Sender;
 use crate::quorum::ballot::{Ask, Ballot};
 use crate::ring::history::History;
-use crate::ring::layout::{Founding, Layout, LayoutId, Member};
+use crate::ring::layout::{Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
-use crate::ring::trades;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
@@ -68,11 +69,6 @@ const FIRST_FANOUT: usize = 16;
 /// The number of watchers (members that watch this node) that receive this node's heartbeat in each gossip round. In a
 /// small cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
-/// The number of gossip rounds a node waits for its first seed to found the cluster.
-const PATIENCE: u32 = 5;
-/// How long a member that has lost its layout file waits for the other members before it may found a cluster. When a
-/// second cluster yields, its data counts as new writes, which would double counters and resurrect deleted keys.
-pub const LAYOUT_AWAITED: Duration = Duration::from_secs(3600);
 /// A node that [cannot end a change](Cluster::awaits_silent_node) requests the layouts after one in this many gossip
 /// messages.
 const ASK_ONE_IN: u64 = 16;
@@ -92,8 +88,7 @@ pub struct Cluster {
     layout_heard: LayoutId,
     /// The node that last reported `layout_heard`, unless that node has since reported another layout.
     reporter: Option<NodeId>,
-    /// The ID of the last layout that this node [ignored](Cluster::ignores).
-    ignored: LayoutId,
+    founder: Founder,
     proposer: Proposer,
     turn: Turn,
     unfinished: Unfinished,
@@ -101,10 +96,6 @@ pub struct Cluster {
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
     met: SortedMap<NodeId, Card>,
-    /// The number of consecutive gossip rounds in which this node has been the one to found the cluster.
-    forming: u32,
-    /// The earliest time at which this node may found a cluster.
-    founds_from: Instant,
     /// Whether this node has restarted with a layout and has not gossiped yet.
     is_returning: bool,
 }
@@ -158,7 +149,7 @@ impl Cluster {
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
             layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
             reporter: None,
-            ignored: LayoutId::default(),
+            founder: Founder::default(),
             is_returning: notes.history.is_some(),
             notes,
             proposer: Proposer::default(),
@@ -169,15 +160,13 @@ impl Cluster {
             met: SortedMap::new(),
             links: Links::default(),
             departed: Departed::default(),
-            forming: 0,
-            founds_from: Instant::ZERO,
         };
         for card in acquaintances::load(store, |node| is_member(node) || proposed.contains(&node), env.disk) {
             let changes = cluster.view.restore(card, env.now.mono);
             cluster.note_changes(&changes, env.out);
         }
         if is_lost && (cluster.view.members().len() > 1 || store.engine.is_damaged()) {
-            cluster.founds_from = env.now.mono + LAYOUT_AWAITED;
+            cluster.founder.await_layout(env.now.mono);
         }
         cluster.met.clear();
         cluster.publish(Standing::default(), config);
@@ -326,7 +315,7 @@ impl Cluster {
             }
         }
         self.note_changes(&changes, env.out);
-        if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
+        if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.founder.ignored {
             self.layout_heard = gossip.layout;
         }
         self.reporter = match gossip.layout == self.layout_heard {
@@ -372,7 +361,7 @@ impl Cluster {
 
     /// Asks `from` for the layouts in force if its reported `layout` is the newest so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
-        if layout.is_newer_than(self.layout_heard) && layout != self.ignored {
+        if layout.is_newer_than(self.layout_heard) && layout != self.founder.ignored {
             (self.layout_heard, self.reporter) = (layout, Some(from));
             out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
@@ -458,48 +447,10 @@ impl Cluster {
         rng: &mut Stream,
         env: &mut Env,
     ) -> Option<History> {
-        if self.layout_heard.version > 0 || self.placement.is_some() || env.now.mono < self.founds_from {
+        if self.layout_heard.version > 0 || self.placement.is_some() {
             return None;
         }
-        let is_founder = config.seeds.first() == Some(&config.address) || self.ignored.version > 0;
-        self.forming = if is_founder || self.is_elected(identity.node) { self.forming + 1 } else { 0 };
-        // A first seed may hang while it stores its layout. Its heartbeat gets past `PATIENCE` only after it has either
-        // done so or published `FOUNDING`, because a heartbeat rises by at most two per round until then.
-        let is_undecided = |node| self.view.heartbeat(node) <= u64::from(PATIENCE);
-        let mut seeds = self.seeds.iter().filter_map(Seed::member);
-        if !is_founder && (self.forming < PATIENCE || seeds.any(is_undecided)) {
-            return None;
-        }
-        let up = self.view.members().into_iter().filter(|(card, up)| {
-            *up && self.view.standing(card.node).join != Join::Spare || card.node == identity.node
-        });
-        let members = up.map(|(card, _)| {
-            let &Card { node, capacity, birth, .. } = card;
-            Member::new(node, card.site.clone(), capacity, birth)
-        });
-        let members: Vec<Member> = members.collect();
-        let mut layout = Layout::new(1, config.n, members).ok()?;
-        if layout.hosts() < usize::from(config.founders) {
-            if is_founder && self.forming > PATIENCE / 2 {
-                self.view.publish(Standing { whole: FOUNDING, ..self.view.own_standing() });
-            }
-            return None;
-        }
-        layout.founding = Founding { at: env.now.wall, id: (rng.next() >> 32) as u32 };
-        layout.strong = config.strong.clone();
-        env.out.facts.push(Fact::ClusterFounded);
-        Some(History::from(trades::pinned_first(layout)))
-    }
-
-    /// Returns whether this node should found the cluster even though it is not its own first seed. This fallback
-    /// applies when no node is its own first seed, for example because each node lists only the others. The node with
-    /// the lowest ID then founds the cluster after several gossip rounds. Every seed must be up, because a seed that
-    /// has gone silent may have founded a cluster in the meantime.
-    fn is_elected(&self, me: NodeId) -> bool {
-        let mut up = self.view.members().into_iter().filter(|(_, up)| *up).map(|(card, _)| card.node);
-        up.clone().all(|node| self.view.standing(node).whole != FOUNDING)
-            && self.seeds.iter().all(|seed| seed.member().is_some_and(|node| self.view.usable(node)))
-            && up.next() == Some(me)
+        self.founder.round(identity.node, config, &self.seeds, &mut self.view, rng, env)
     }
 
     /// Returns whether this node must ignore `news`, which is the case if `news` describes a cluster whose only member
@@ -510,7 +461,7 @@ impl Cluster {
         let is_lost = |founder: &Member| founder.node == identity.node && founder.birth != identity.birth;
         let is_ignored = news.lone_founder().is_some_and(is_lost) && news.id() != self.layout();
         if is_ignored {
-            self.ignored = news.id();
+            self.founder.ignored = news.id();
         }
         if is_ignored && self.layout_heard == news.id() {
             self.layout_heard = self.layout();

@@ -1,5 +1,6 @@
 use super::*;
 use crate::member::gossip::News;
+use crate::node::cluster::founder::{LAYOUT_AWAITED, PATIENCE};
 use crate::node::testing::{Bench, card};
 
 fn sender_of(gossip: &Gossip) -> Sender {

@@ -1,11 +1,6 @@
 //! Coordinates writes: assigns a dot to each write, stores the write on this node, sends it to the other replicas,
 //! replies to the client once W is met, and keeps hints for the replicas that missed the write.
 //!
-//! **Who takes part.** With a *sloppy* quorum, the first N responsive nodes on the ring take part (Dynamo, section
-//! 4.6): each unresponsive replica gets a stand-in, which counts towards W once it has the write on disk as a hint. If
-//! no replica of the key can be reached, the node that the client contacted coordinates the write as one of the
-//! stand-ins and derives the write's dot from its own hints.
-//!
 //! **What a plain write replaces.** Like `SET` in Redis, a write without a context replaces every version that was
 //! acknowledged before the write began. The coordinator may be missing some of these versions, but each of them is
 //! stored on at least one node that also stores the new write. When such a node acknowledges the new write, it reports
@@ -18,13 +13,13 @@ pub mod ask;
 pub mod group;
 mod hint_budget;
 pub mod number;
+mod recipients;
 pub mod state;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::{ClusterId, NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
@@ -37,23 +32,20 @@ use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
-use crate::node::coordinate::seats::{
-    StandIns, dead_first, further_stand_in, has_news, keepers_where, stand_ins,
-};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::group::Groups;
 use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::number::{
     Numbered, can_catch_up, number_again, number_and_store, number_hints, obstacle,
 };
+use crate::node::coordinate::write::recipients::{keep_hint, pass_over, spread, stand_in_for};
 use crate::node::coordinate::write::state::{Rider, Source, WriteKind, WriteOp};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::latency::Access;
-use crate::node::message::{Held, Message, NO_REPLY};
+use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
-use crate::node::responses::Absence;
 use crate::quorum::write::{Ack, Proof, WriteTally};
 
 use crate::ring::token::slot_of;
@@ -326,73 +318,21 @@ impl Writes {
     /// [withholds](Replica::withholds). In that case, the write must reach this node's own disk first.
     fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, replica: &Replica, ctx: &mut Context) {
         if write.source == Source::Hints || !replica.withholds(&write.key, &write.siblings) {
-            return self.spread(op, write, ctx);
+            spread(op, &mut write, &mut self.hint_budget, ctx);
+        } else {
+            write.is_held_back = true;
+            write.late = ctx.wait(op, write.patience(ctx));
         }
-        write.is_held_back = true;
-        write.late = ctx.wait(op, write.patience(ctx));
         self.open.insert(op, write);
     }
 
     /// Sends a write that was being held back.
     fn release(&mut self, op: OpId, ctx: &mut Context) {
-        if self.open.get(&op).is_some_and(|write| write.is_held_back)
-            && let Some(mut write) = self.open.remove(&op)
-        {
+        if let Some(write) = self.open.get_mut(&op).filter(|write| write.is_held_back) {
             ctx.end_wait(op, write.late);
             write.is_held_back = false;
-            self.spread(op, write, ctx);
+            spread(op, write, &mut self.hint_budget, ctx);
         }
-    }
-
-    /// Sends a write to every replica and to a stand-in for each unresponsive replica.
-    fn spread(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
-        let placement = ctx.placement.expect("a write has a route");
-        let (slot, me, counting) = (write.slot, ctx.me(), write.tally.counting());
-        let responds = |node| if counting.sloppy { ctx.responds(node) } else { ctx.usable(node) };
-        let replicas = placement.replicas(slot).iter().copied();
-        let absent = dead_first(replicas.clone().filter(|&node| !responds(node)), ctx);
-        let mut standing = stand_ins(placement, slot, absent, ctx);
-        // This node may have started the write as a stand-in and since become a replica, in which case it stores the
-        // write like any other replica.
-        let is_replica = placement.owns(me, slot);
-        if write.source == Source::Hints && !is_replica {
-            standing.include(me, placement, slot);
-        }
-        let StandIns { mut pairs, alone } = standing;
-        self.hint_budget.refill(ctx);
-        let is_optional =
-            pairs.len() == 1 && write.source == Source::Data && self.hint_budget.declines(&write, ctx);
-        let optional = if is_optional { pairs.pop() } else { None };
-        pairs.iter().for_each(|&(node, target)| write.tally.stand_in(node, target));
-        // The write does not wait for replicas that have no stand-in. Otherwise, writes would stay open until their
-        // deadlines whenever a node was down.
-        alone.iter().for_each(|&target| write.tally.excuse(target));
-        ctx.out.facts.extend((!alone.is_empty()).then_some(Fact::StandInMissing));
-        alone.iter().for_each(|&target| keep_hint(target, &write.key, &write.siblings, ctx));
-        // The write also goes to replicas that have stopped responding: they may have recovered by now, and frames are
-        // cheap.
-        let early = counting.least == Ack::InMemory;
-        for node in replicas.filter(|&node| node != me || write.source == Source::Hints) {
-            let (key, siblings) = (write.key.clone(), write.siblings.clone());
-            ctx.send(node, Message::Store { op, key, siblings, early });
-        }
-        pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
-        if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
-            // A stand-in reports its hints when it acknowledges, but the replicas may meet W before that.
-            let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, slot, ctx);
-            write.keepers = keepers_where(|node| node != me && must_ask(node), placement, slot, ctx);
-        }
-        for &node in &write.keepers {
-            ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
-        }
-        // The hint follows the fetch, whose reply would otherwise wait for the hint to reach the disk.
-        if let Some((node, target)) = optional {
-            ctx.fact(Fact::HintOptional);
-            write.tally.excuse(target);
-            write.send_hint(node, target, NO_REPLY, ctx);
-        }
-        write.late = ctx.wait(op, ctx.patience(slot, write.patience(ctx)));
-        self.open.insert(op, write);
     }
 
     /// Redirects each open write to the current replicas if its key's replica set has changed. Acknowledgements
@@ -749,51 +689,6 @@ fn reply(op: OpId, write: &mut WriteOp, outcome: Outcome, ctx: &mut Context) {
         answer(rider.asker, write.outcome_for(&rider, outcome.clone(), ctx.identity.cluster), ctx);
     }
     answer(write.asker, outcome, ctx);
-}
-
-/// Stores a hint for `target` on this node.
-fn keep_hint(target: NodeId, key: &Bytes, siblings: &Arc<Siblings>, ctx: &mut Context) {
-    let (key, siblings) = (key.clone(), siblings.clone());
-    ctx.send(ctx.me(), Message::Hint { op: NO_REPLY, target, key, siblings });
-}
-
-/// Records which nodes have not responded in time. If too few nodes remain to meet W, asks other nodes to keep hints.
-fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
-    for (node, target) in write.late_stand_ins() {
-        ctx.note_absent(node, write.started);
-        if ctx.may_respond(node) {
-            write.tally.late(node);
-        } else {
-            write.tally.failed(node);
-        }
-        // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
-        ctx.resend(node, write.hint(target, op));
-    }
-    let me = ctx.me();
-    let vacant = dead_first(write.tally.vacant().filter(|&node| node != me), ctx).into_iter();
-    // Record every replica that has not responded, even if it needs no stand-in, so that later requests skip it.
-    let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
-    for (target, absence) in vacant {
-        if !write.tally.expects_enough() && (absence != Absence::Late || ctx.responses.spend()) {
-            stand_in_for(target, op, write, ctx);
-        }
-    }
-}
-
-/// Chooses another stand-in for `target` and sends it the hint.
-fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context) {
-    let Some(placement) = ctx.placement else { return };
-    if !write.tally.replicas().nodes().contains(&target) {
-        return; // The layout has changed since the write was sent to `target`.
-    }
-    // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
-    // cannot also be a stand-in.
-    let next = further_stand_in(placement, write.slot, write.tally.seated(), ctx);
-    if let Some(node) = next {
-        ctx.fact(Fact::PassedOver);
-        write.tally.stand_in(node, target);
-        write.send_hint(node, target, op, ctx);
-    }
 }
 
 #[cfg(test)]
