@@ -329,8 +329,9 @@ impl<V: Value> SiblingsOf<V> {
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
     }
 
-    /// Returns whether a later write has replaced another attempt at the request behind the plain `write`. That attempt
-    /// may have been acknowledged before the later write began, so a second round must not undo the later write.
+    /// Returns whether a later write has replaced another attempt at the request behind the plain `write`, or has
+    /// followed its retry. That attempt may have been acknowledged before the later write began, so a second round must
+    /// not undo the later write.
     fn has_replaced_request_of(&self, write: &Siblings) -> bool {
         let [version] = &write.versions[..] else { return false };
         let Some(own) = write.done.entries().iter().find(|entry| entry.dot == version.dot) else {
@@ -338,9 +339,10 @@ impl<V: Value> SiblingsOf<V> {
         };
         let attempts = self.done.entries().iter().filter(|entry| entry.id == own.id);
         let mut others = attempts.filter(|entry| !write.clock.covers(entry.dot));
+        let is_followed = |other: WallTime| own.stamp < other && other < self.last_stamp();
         // Without its second round, a retry would be acknowledged and yet leave a key with two types.
         others.clone().any(|other| other.stamp > own.stamp || !self.is_typed())
-            && others.all(|other| self.is_replaced(other.dot))
+            && others.all(|other| self.is_replaced(other.dot) || is_followed(other.stamp))
     }
 
     /// Like [`SiblingsOf::beside`], but for a `write` that has been replaced here. If it is a delete, an edit may have

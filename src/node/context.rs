@@ -225,6 +225,12 @@ impl Context<'_> {
         }
     }
 
+    /// Records that some member may not have heard of generation `life` of `node`.
+    pub fn note_unannounced(&mut self, node: NodeId, life: Generation) {
+        let now = self.now.mono;
+        self.responses.note_unannounced(node, life, now, now + self.config.suspect_after);
+    }
+
     /// Returns when to retry a node that has just gone silent. Until that time, requests skip the node; then one
     /// request is sent as a probe.
     fn retry_silent(&self) -> Instant {

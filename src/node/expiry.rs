@@ -27,7 +27,7 @@ use crate::node::context::Context;
 use crate::node::expiry::backlog::ExpiryBacklog;
 use crate::node::expiry::steady_clock::SteadyClock;
 use crate::node::fact::Fact;
-use crate::node::replica::store::weight;
+use crate::node::replica::store::{rounded_expiry, weight};
 use crate::node::replica::{Replica, keyspace, prefetch};
 use crate::node::request::{Command, Options, Outcome, Request};
 use crate::node::timer::Timer;
@@ -299,14 +299,16 @@ struct DueKey {
 fn examine(key: &Bytes, until: WallTime, due: WallTime, replica: &mut Replica, ctx: &mut Context) -> DueKey {
     let store = &mut replica.store;
     let held = store.look_at(key, ctx.disk, |held| {
-        (held.ends().filter(|_| !held.holds_all().is_empty()), held.value_bytes())
+        (held.ends().filter(|_| !held.holds_all().is_empty()), held.last_stamp(), held.value_bytes())
     });
     // If the data is damaged, treat the key as expired so that its index entry is kept.
-    let (ends, bytes) = held.unwrap_or((Some(until), 0));
+    let (ends, written, bytes) = held.unwrap_or((Some(until), until, 0));
     // A node that is not a replica keeps the entry too, because it may gain the slot before it removes the data.
     let ended = ends.filter(|&ends| ends <= due);
+    // If a key is in use, its entries merge only at a rounded time. Otherwise, the entry moves one last time.
+    let next = |ends| Some(rounded_expiry(key, written, ends)).filter(|&at| at > until).unwrap_or(ends);
     let is_removed = ended.is_none()
-        && ends.is_none_or(|ends| store.index_expiry(key, ends, ctx.disk).is_ok())
+        && ends.is_none_or(|ends| store.index_expiry(key, next(ends), ctx.disk).is_ok())
         && store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_ok();
     DueKey { ended, bytes, is_kept: !is_removed }
 }
@@ -393,6 +395,34 @@ mod tests {
         let earlier = keyspace::expiry_key(WallTime(1), b"key");
         assert!(bench.act(|replica, ctx| replica.store.engine.put(&earlier, Some(&[]), ctx.disk)).is_ok());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
+    }
+
+    /// The writes alternately remove and set the lifetime, as `SET` and `EXPIRE` do.
+    #[test]
+    fn a_key_that_keeps_getting_a_new_lifetime_has_few_index_entries_and_still_expires() {
+        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let (mut siblings, lifetime) = (written("value"), TURN);
+        let actor = siblings.versions()[0].dot.actor;
+        for number in 0..1_000 {
+            let now = bench.now.wall;
+            siblings.write(actor, &siblings.clock().clone(), now, Some("value".into()));
+            let until = (number % 2 == 1).then_some(WallTime(now.0 + lifetime.0));
+            siblings.expire_at(siblings.versions()[0].dot, until);
+            assert!(bench.act(|replica, ctx| replica.merge(&"key".into(), &siblings, ctx)).is_ok());
+            assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
+            bench.sync();
+            bench.pass(lifetime.divided(200));
+        }
+        let [from, to] = [0, u64::MAX].map(|at| keyspace::expiry_key(WallTime(at), b""));
+        let mut entries = 0;
+        let count = |_: &[u8]| {
+            entries += 1;
+            true
+        };
+        assert_eq!(bench.replica.store.scan_index(&from, &to, usize::MAX, &mut bench.disk, count), Ok(None));
+        assert!((1..=10).contains(&entries), "{entries}");
+        bench.pass(lifetime.saturating_mul(2));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
     }
 

@@ -102,6 +102,7 @@ pub fn on_gossip(
         at.replica.numbering.confirm_by_gossip(from, gossip.layout);
     }
     let changes = cluster.on_gossip(sender, gossip, &mut shared.rng, env);
+    note_restarts(&changes, &mut shared.context(cluster.view(), cluster.placement(), env));
     note_new_disks(gossip, &changes, at, &mut shared.context(cluster.view(), cluster.placement(), env));
     if gossip.answers(shared.identity.node) {
         shared.responses.note_reached(from, sender.generation);
@@ -122,6 +123,17 @@ pub fn on_gossip(
         shared.context(cluster.view(), cluster.placement(), env).ask_for_time(&[from]);
     }
     Ok(())
+}
+
+/// Records the restarts that are news to this node, and therefore perhaps to others.
+fn note_restarts(changes: &[Change], ctx: &mut Context) {
+    for change in changes {
+        if let Change::Joined(card) = change
+            && card.generation.count > 1
+        {
+            ctx.note_unannounced(card.node, card.generation);
+        }
+    }
 }
 
 /// Handles what `gossip` reveals about new disks, either those of other members or this node's own. Passing on the news
@@ -170,11 +182,29 @@ pub fn begin_after_loss(
     Ok(())
 }
 
+/// Returns whether the node may act on a frame from a peer.
+pub fn admit(
+    from: Sender,
+    message: &Message,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> bool {
+    if at.duplicates.is_asking() {
+        return false; // The frame is dropped, as if this node had not started yet.
+    }
+    if cluster.is_outdated(from) {
+        cluster.on_stale(from.node, message, env.out);
+        return false;
+    }
+    meet(from, cluster, at, env)
+}
+
 /// Takes note of a frame's header. If the header shows that this node is [wrongly alone](Cluster::is_wrongly_alone),
 /// discards the outcome of its sweeps, because its floor would declare every key deleted that only the other members
 /// have. Returns false if the node must ignore the frame: either the disk is full or hangs, or the node is waiting for
 /// [its own cluster](crate::node::origin).
-pub fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env) -> bool {
+fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env) -> bool {
     cluster.on_header(from, env.out);
     if cluster.placement().is_none() && at.origin.excludes(from.node, from.layout, env.now.mono) {
         env.out.facts.extend(at.origin.report());

@@ -441,9 +441,8 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
         ctx.responses.idle.note_reply(sender.node, Some(op), limit, ctx.now.mono);
     }
     let is_announced = || ctx.view.generation(sender.node) == Some(sender.generation);
-    if matches!(message, Message::Fetch { .. }) && !is_announced() {
-        let now = ctx.now.mono;
-        ctx.responses.note_unannounced(sender.node, sender.generation, now, now + ctx.config.suspect_after);
+    if matches!(message, Message::Fetch { .. } | Message::Fetched { .. }) && !is_announced() {
+        ctx.note_unannounced(sender.node, sender.generation);
     }
     if message.is_response() {
         ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);

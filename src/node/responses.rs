@@ -73,7 +73,7 @@ pub struct Responses {
     silent: SortedMap<NodeId, Silence>,
     /// The latest unanswered probe of each node, and when it was sent.
     probes: SortedMap<NodeId, (OpId, Instant)>,
-    /// The generations that have fetched a key before gossip announced them, and until when each is remembered.
+    /// The new generations that some member may not have heard of, and until when each is remembered.
     unannounced: SortedMap<NodeId, (Generation, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
@@ -125,8 +125,8 @@ impl Responses {
         }
     }
 
-    /// Records a fetch by generation `life` of `node`, which gossip has yet to announce. The record ends at `until`,
-    /// because a node that loses its disk may resume with a lower generation.
+    /// Records that gossip may have yet to announce generation `life` of `node` to some member. The record ends at
+    /// `until`, because a node that loses its disk may resume with a lower generation.
     pub fn note_unannounced(&mut self, node: NodeId, life: Generation, now: Instant, until: Instant) {
         self.unannounced.retain(|_, known| now < known.1);
         if !self.is_overtaken(node, life, now) {
@@ -134,7 +134,12 @@ impl Responses {
         }
     }
 
-    /// Returns whether a later generation of `node` than `life` has just fetched a key.
+    /// Returns whether some member may still accept frames from an earlier run of `node`.
+    pub fn is_unannounced(&self, node: NodeId, now: Instant) -> bool {
+        self.unannounced.get(&node).is_some_and(|&(_, until)| now < until)
+    }
+
+    /// Returns whether a later generation of `node` than `life` has just appeared.
     pub fn is_overtaken(&self, node: NodeId, life: Generation, now: Instant) -> bool {
         self.unannounced.get(&node).is_some_and(|&(later, until)| now < until && later.outdates(life))
     }

@@ -19,7 +19,7 @@ use crate::node::outbox::{Halt, Reply};
 use crate::node::replica::queue::Pending;
 use crate::node::replica::store::Store;
 use crate::node::request::{Outcome, Rejection};
-use crate::node::timer::Timer;
+use crate::node::timer::{Timer, Timers};
 use crate::node::wire::{self, Sender};
 use crate::node::{layouts, life};
 
@@ -43,21 +43,25 @@ impl Node {
 
     /// Processes one input. Never fails, regardless of what a peer, a client or the disk does.
     pub fn step(&mut self, input: Input, env: &mut Env) {
+        let (now, is_followed) = (env.now.mono, env.is_followed);
+        self.fire(env, |timers| timers.pop_overdue(now));
         if self.halted {
             return;
         }
-        let mut stepped = self.take(input, env);
-        while stepped.is_ok()
-            && !self.halted
-            && let Some(timer) = self.shared.timers.pop_due(env.now.mono, env.is_followed)
-        {
-            self.on_timer(timer, env);
-        }
-        if !self.halted {
-            stepped = stepped.and_then(|()| self.settle(env));
-        }
+        let stepped = self.take(input, env).and_then(|()| {
+            self.fire(env, |timers| timers.pop_due(now, is_followed));
+            if self.halted { Ok(()) } else { self.settle(env) }
+        });
         if let Err(error) = stepped {
             self.halt(Halt::Storage(error), env);
+        }
+    }
+
+    fn fire(&mut self, env: &mut Env, next: impl Fn(&mut Timers) -> Option<Timer>) {
+        while !self.halted
+            && let Some(timer) = next(&mut self.shared.timers)
+        {
+            self.on_timer(timer, env);
         }
     }
 
@@ -117,11 +121,7 @@ impl Node {
             self.follow(env, |shared, cluster, at, env| {
                 life::on_own_frame(&message, shared, cluster, at, env)
             });
-        } else if self.at.duplicates.is_asking() {
-            // The frame is dropped, as if this node had not started yet.
-        } else if self.cluster.is_outdated(from) {
-            self.cluster.on_stale(from.node, &message, env.out);
-        } else if life::meet(from, &mut self.cluster, &mut self.at, env) {
+        } else if life::admit(from, &message, &mut self.cluster, &mut self.at, env) {
             self.on_message(from, message, env);
         }
     }
@@ -193,7 +193,7 @@ impl Node {
         }
         life::settle(durable, &mut self.shared, &mut self.at, env)?;
         if !env.is_followed {
-            self.cluster.witness.follow(self.at.repair.table.file(), &mut self.at.replica.store, env.disk);
+            self.cluster.follow(self.at.repair.table.file(), &mut self.at.replica.store, env.disk);
             self.act(env, Mechanisms::request_work)?;
         }
         self.at.replica.check()

@@ -227,6 +227,16 @@ impl Timers {
         Some(timer)
     }
 
+    /// Removes and returns the earliest deadline of an operation if it has passed. These timers precede the input,
+    /// because a reply that has waited through a pause must not advance such an operation. A write's second round would
+    /// erase later writes, and a rebuild [relies on the deadlines](crate::node::repair::old_answers).
+    pub fn pop_overdue(&mut self, now: Instant) -> Option<Timer> {
+        let [ops, ..] = &self.queues;
+        let &(at, timer) = ops.keys().next().filter(|entry| entry.0 <= now)?;
+        self.cancel(at, timer);
+        Some(timer)
+    }
+
     pub fn invariants(&self) -> Result<(), Broken> {
         holds(self.burst != Burst::CutShort, "timers do not keep setting each other within one step")
     }

@@ -249,6 +249,11 @@ impl Poll {
         self.need.met(self.accepted)
     }
 
+    /// Returns whether `node` has accepted the proposed state.
+    pub fn has_accepted(&self, node: NodeId) -> bool {
+        self.accepted & self.replicas.bit(node) != 0
+    }
+
     /// Returns the number of replicas that have accepted the proposed state. If the replicas were asked for their
     /// states, counts those that have accepted the majority's state.
     pub fn acks(&self) -> u8 {

@@ -463,6 +463,9 @@ impl Judge {
         let (placement, now) = (node.placement(), world.now());
         if let Some(placement) = placement {
             self.ghost.note_abandoned(self.abandoned.adopted(placement.history(), world));
+            if !placement.history().newest().lost().is_empty() || world.scenario().may_force() {
+                self.ghost.note_lost_member();
+            }
         }
         let forces = world.faults().iter().any(|fault| matches!(fault.action, Action::Force { .. }));
         // A forced layout skips versions and abandons data.

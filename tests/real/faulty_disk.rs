@@ -12,7 +12,7 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
 /// Starts a node with a faulty disk. Files in `scratch` control the disk: it hangs while `hang` exists, is full while
-/// `full` exists, and finishes no prefetch while `stuck` exists.
+/// `full` exists, finishes no prefetch while `stuck` exists, and lacks room for new files while `no_files` exists.
 fn node(scratch: &Scratch) -> Node {
     node_with(scratch, "limits.request_timeout = '500ms'")
 }
@@ -28,8 +28,8 @@ fn node_with(scratch: &Scratch, more: &str) -> Node {
     let settings = scratch.0.join("n/node.toml");
     fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '3s'\n")
         .expect("a disk");
-    let environment =
-        ["HANG", "FROZEN", "FULL", "STUCK"].map(|name| (name, scratch.0.join(name.to_lowercase())));
+    let environment = ["HANG", "FROZEN", "FULL", "STUCK", "NO_FILES"]
+        .map(|name| (name, scratch.0.join(name.to_lowercase())));
     node.start_with(|command| {
         command.env("LD_PRELOAD", library).envs(environment);
     });
@@ -140,6 +140,18 @@ fn a_node_logs_a_full_disk_and_recovers_without_waiting_for_a_write() {
     fs::remove_file(scratch.0.join("full")).expect("it exists");
     logs("the disk has space again");
     assert_eq!(client.insist(&["SET", "new", "value"]), Value::from("OK"));
+}
+
+/// The node removes its reserve and tries again at once, but another thread frees the space.
+#[test]
+fn a_stop_records_the_end_of_the_log_if_only_the_reserve_has_room_for_a_file() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch);
+    let path = node.data().join("current-0000000000");
+    let before = fs::read(&path).expect("the file exists");
+    fs::write(scratch.0.join("no_files"), "").expect("a new file");
+    assert!(node.terminate().success());
+    assert_ne!(fs::read(&path).expect("the file exists"), before);
 }
 
 /// Evicts the node's files from the page cache. Returns false if the file system does not report misses, as tmpfs.

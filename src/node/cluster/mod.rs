@@ -30,7 +30,7 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::base::sorted::SortedMap;
 use crate::base::time::Duration;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, FileName};
 use crate::member::departed::Departed;
 use crate::member::gossip::{Card, Gossip, Join, Standing};
 use crate::member::links::Links;
@@ -96,6 +96,8 @@ pub struct Cluster {
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
     met: SortedMap<NodeId, Card>,
+    /// The table under repair, for which the notes have been written again.
+    repaired: Option<FileName>,
     /// Whether this node has restarted with a layout and has not gossiped yet.
     is_returning: bool,
 }
@@ -158,6 +160,7 @@ impl Cluster {
             orders: Orders::default(),
             scaling: Scaling::default(),
             met: SortedMap::new(),
+            repaired: None,
             links: Links::default(),
             departed: Departed::default(),
         };
@@ -199,6 +202,18 @@ impl Cluster {
         if self.placement.is_some() {
             self.remember_members(store, disk);
         }
+    }
+
+    /// Follows the log at the end of a step. When the repair of a `table` begins, writes the notes about this node and
+    /// the others again, because the repair drops those in damaged blocks. Reading them would not tell which ones these
+    /// are: the cache may still hold an intact copy of a block.
+    pub fn follow(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
+        if core::mem::replace(&mut self.repaired, table) != table && table.is_some() {
+            self.witness.precede_repair(store, disk);
+            self.met.extend(self.view.members().into_iter().map(|(card, _)| (card.node, card.clone())));
+            self.remember_members(store, disk);
+        }
+        self.witness.follow(store, disk);
     }
 
     /// Writes the descriptions of new or restarted members to the log.

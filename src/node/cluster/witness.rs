@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{Generation, NodeId};
 use crate::base::sorted::{SortedMap, SortedSet};
-use crate::disk::{Disk, FileName};
+use crate::disk::Disk;
 use crate::member::view::{Audience, ClusterView};
 use crate::node::cluster::testimony::{Mark, Testimony};
 use crate::node::identity::Identity;
@@ -51,8 +51,6 @@ pub struct Witness {
     unsaved: SortedSet<NodeId>,
     /// The number of gossip rounds for which `unsaved` has been waiting.
     waited: u8,
-    /// The table under repair, for which the notes have been written again.
-    repaired: Option<FileName>,
 }
 
 /// This node's latest generations, oldest first, each with the position at which it began.
@@ -109,9 +107,8 @@ impl Witness {
         for node in marks.remove_if(|&node, _| !is_member(node)) {
             let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
         }
-        let (recorded, reached, checked, unsaved, waited, repaired) = Default::default();
-        let mut witness =
-            Witness { runs, blind_start, recorded, reached, checked, marks, unsaved, waited, repaired };
+        let (recorded, reached, checked, unsaved, waited) = Default::default();
+        let mut witness = Witness { runs, blind_start, recorded, reached, checked, marks, unsaved, waited };
         witness.record(store, disk);
         witness
     }
@@ -171,10 +168,8 @@ impl Witness {
         (testimony != Testimony::default() && view.version(node).is_some()).then_some(testimony)
     }
 
-    /// Follows the log at the end of a step, and the table that is being `repaired`. If a sync is due anyway, it also
-    /// covers the new marks.
-    pub fn follow(&mut self, repaired: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
-        self.precede_repair(repaired, store, disk);
+    /// Follows the log at the end of a step. If a sync is due anyway, it also covers the new marks.
+    pub fn follow(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         // A generation that a crash could erase from `runs` must leave no marks, or they would cause a false alarm.
         self.reached = store.last_durable().filter(|&last| self.recorded.is_some_and(|note| note < last));
         if !self.unsaved.is_empty() && store.engine.written() < store.appended() {
@@ -193,12 +188,8 @@ impl Witness {
         }
     }
 
-    /// Writes the notes again when the repair of a `table` begins, because it drops those in damaged blocks. Reading
-    /// them would not tell which ones these are: the cache may still hold an intact copy of a block.
-    fn precede_repair(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
-        if core::mem::replace(&mut self.repaired, table) == table || table.is_none() {
-            return;
-        }
+    /// Writes all notes again, because a table repair may drop them.
+    pub fn precede_repair(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         if store.engine.is_full() || store.write(keyspace::RUNS, &self.runs, disk).is_err() {
             self.recorded = None;
         }

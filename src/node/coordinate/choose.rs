@@ -93,9 +93,12 @@ pub fn must_stand_in(
     let is_out = |node| is_absent(node) || is_blind && tried.contains(node);
     // Replicas that turn out to be reachable would acknowledge a write without effect, and even count towards PW.
     let is_hopeful = |&node: &NodeId| ctx.may_respond(node) && !ctx.is_overdue(node);
+    let needs_replica = consistency.pw != Level::Count(0)
+        || consistency.zones > 0
+        || matches!(consistency.dw, Durability::Replicas(level) if level != Level::Count(0));
     if !consistency.sloppy
         || !replicas.iter().all(is_out)
-        || command.needs_latest() && (consistency.pw != Level::Count(0) || replicas.iter().any(is_hopeful))
+        || command.needs_latest() && (needs_replica || replicas.iter().any(is_hopeful))
         || route.placement.layout().member(ctx.me()).is_none()
     {
         return false;

@@ -158,10 +158,9 @@ impl Forward {
         }
     }
 
-    /// Returns whether the write may be sent again. After a suspension of this node, the deadline may have passed even
-    /// though its timer has not fired yet.
+    /// Returns whether the write may be sent again.
     fn may_resend(&self, ctx: &Context) -> bool {
-        self.own_life == ctx.identity.generation && ctx.now.mono < self.deadline
+        self.own_life == ctx.identity.generation
     }
 
     /// Returns the message with the write. `asked` is the recipient's clock reading if it has asked for a deadline.
@@ -284,7 +283,6 @@ impl Forwards {
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
         if let Some(Outcome::Rejected(why)) = outcome
-            && ctx.now.mono < forward.deadline
             && let Some(way) = forward.way.clone().after_rejection(node, why, &forward.request.key, ctx)
         {
             let Forward { asker, zone, mut request, started, deadline, .. } = forward;

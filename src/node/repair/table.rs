@@ -16,8 +16,8 @@
 //!   that no other replica has received. Such a write may have been acknowledged if its other copy is in a hint.
 //!   Querying the replicas would not reveal the write, so the node switches to new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
-//!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members
-//!   and refetches any slots whose record it has lost.
+//!   then delivers the hinted write to its target. The node can recreate its notes: it writes the members' descriptions
+//!   again, including its own, and refetches any slots whose record it has lost.
 //! - **A transient read error does not destroy data.** The node waits a minute for read errors to pass
 //!   ([`DamageAge`]), and it rereads the damaged ranges before rewriting the table.
 //! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy. Writes

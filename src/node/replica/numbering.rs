@@ -405,12 +405,15 @@ impl Numbering {
     /// node's hints for the key.
     ///
     /// The node deletes a hint after handing it off, so `known` may be missing dots that have already been used.
-    /// The node reuses its last actor only if it still holds a hint for the key and if `known` covers the last dot and
-    /// includes that dot's actor. Otherwise, the write gets a new actor. (Two such actors collide with probability
-    /// 2^-30. Even then, their counters differ unless both actors were chosen during the same run.)
+    /// The node reuses its last actor only if it still holds a hint for the key and if `known` includes that actor and
+    /// covers all its writes, because the new dot will cover them too. The last dot alone may come from a client's
+    /// context. Otherwise, the write gets a new actor. (Two such actors collide with probability 2^-30. Even then,
+    /// their counters differ unless both actors were chosen during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
         match self.as_stand_in.get(key) {
-            Some(&last) if known.covers(last) && known.names(last.actor) => last.actor,
+            Some(&last) if known.contiguous(last.actor) >= last.counter && known.names(last.actor) => {
+                last.actor
+            }
             _ => Actor::guest(self.life.node, self.epochs.next()),
         }
     }
@@ -724,6 +727,8 @@ mod tests {
         numbering.numbered_as_stand_in(&key, dot);
         assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "an unknown dot should force a new actor");
         clock.record(dot);
+        assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "earlier dots may be missing");
+        clock.claim(dot);
         assert_eq!(numbering.stand_in_actor(&key, &clock), actor);
         numbering.hint_gone(&key);
         assert_ne!(numbering.stand_in_actor(&key, &clock), actor);
@@ -740,7 +745,7 @@ mod tests {
                 let key = Bytes::from(alloc::format!("{number:05}").as_str());
                 let actor = numbering.stand_in_actor(&key, clock);
                 let dot = clock.next_dot(actor, numbering.base());
-                clock.record(dot);
+                clock.claim(dot);
                 numbering.numbered_as_stand_in(&key, dot);
                 actor
             };

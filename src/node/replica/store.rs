@@ -5,12 +5,13 @@ use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use crate::base::bytes::Bytes;
+use crate::base::checksum::checksum;
 use crate::base::codec::{BorrowDecode, Encode};
 use crate::base::id::Slot;
 use crate::base::invariant::Broken;
 use crate::base::limits::SLOTS;
 use crate::base::recent::Recent;
-use crate::base::time::WallTime;
+use crate::base::time::{Duration, WallTime};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
@@ -38,6 +39,8 @@ pub const ENTRY_BYTES: usize = 4 << 10;
 const LOADED_AS_ONE: u64 = 32;
 /// [`Store::count`] exceeds its limit by up to this factor in order to finish a slot.
 pub const COUNT_OVERRUN: usize = 8;
+/// The shortest lifetime whose index entry is [rounded](rounded_expiry). Shorter ones cannot pile up for long.
+const ROUNDED_FROM: Duration = Duration::from_secs(600);
 
 /// The sibling sets on this node's disk, by key.
 #[derive(Clone, Debug, Hash)]
@@ -422,7 +425,9 @@ impl Store {
         let is_indexed =
             |ends| before.ends.is_some_and(|before| (self.expires_from..=ends).contains(&before));
         if let Some(ends) = after.ends().filter(|&ends| !is_indexed(ends)) {
-            self.index_expiry(key, ends, disk)?;
+            // Most keys are written only once, and an exact entry never has to move.
+            let at = before.fingerprint.map_or(ends, |_| rounded_expiry(key, after.last_stamp(), ends));
+            self.index_expiry(key, at, disk)?;
         }
         if is_swept_later(after) {
             self.index_for_sweep(key, disk)?;
@@ -648,6 +653,18 @@ impl Store {
 /// Returns the number of entries that a value of `bytes` bytes counts as when the work in a step is limited.
 pub fn weight(bytes: usize) -> usize {
     1 + bytes / ENTRY_BYTES
+}
+
+/// Returns the time for the index entry of a key that was `written` at that time and expires at `ends`. The result is
+/// early by up to a quarter of the lifetime, so that successive writes share an entry. With exact times, every `SET`
+/// that is followed by `EXPIRE` would leave an entry behind for a whole lifetime.
+pub fn rounded_expiry(key: &[u8], written: WallTime, ends: WallTime) -> WallTime {
+    let lifetime = ends.0.saturating_sub(written.0);
+    if lifetime < ROUNDED_FROM.0 {
+        return ends;
+    }
+    // Each key has its own offset, or the entries of all keys would fall due together.
+    WallTime(ends.0 - ends.0.wrapping_add(checksum(0, key)) % (1 << (lifetime / 4).ilog2()))
 }
 
 /// Returns whether a key belongs in the index of keys that await a sweep.

@@ -290,7 +290,15 @@ impl Disk for RealDisk {
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
-        self.folder.file(file, true)?.append(data, || self.folder.make_space())
+        let open = match self.folder.file(file, true) {
+            // A full XFS cannot even create a file, and the space of a removed reserve may not be free yet.
+            Err(DiskError::Full) => {
+                self.folder.make_space();
+                self.folder.file(file, true)
+            }
+            open => open,
+        };
+        open?.append(data, || self.folder.make_space())
     }
 
     /// Writes the start of the padding to prove that the disk accepts writes. If possible, allocates the rest without
@@ -416,6 +424,20 @@ mod tests {
         drop(disk);
         assert_eq!(on_disk().len(), 500_000);
         fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
+    }
+
+    #[test]
+    fn btrfs_overwrites_the_padding_in_place() {
+        use rustix::fs::{IFlags, fstatfs, ioctl_getflags};
+        const BTRFS: u32 = 0x9123_683e;
+        let (mut disk, log) = disk("in-place");
+        assert_eq!(disk.append(LOG, b"one"), Ok(0));
+        let file = File::open(log).expect("the log exists");
+        // To check anything, this test needs a `TMPDIR` on Btrfs.
+        if fstatfs(&file).is_ok_and(|system| system.f_type as u32 == BTRFS) {
+            assert!(ioctl_getflags(&file).is_ok_and(|flags| flags.contains(IFlags::NOCOW)));
+        }
+        fs::remove_dir_all(disk.folder()).expect("the directory exists");
     }
 
     #[test]

@@ -145,6 +145,7 @@ impl Simulation {
 mod tests {
     use super::*;
     use crate::base::time::{Duration, Instant};
+    use crate::sim::judge::check::recency::Quorums;
     use crate::sim::judge::check::{self, durable};
     use crate::sim::judge::probe::probe;
     use crate::sim::world::operation::Operation;
@@ -191,6 +192,6 @@ mod tests {
         let early =
             history.iter().filter(|write| write.node == 4 && write.dot().is_some() && !is_alone(write));
         let early: Vec<Operation> = early.take(1).cloned().collect();
-        assert!(!durable::check(scenario.nodes[0].cluster, &early, &found, ghost).ok);
+        assert!(!durable::check(scenario.nodes[0].cluster, &early, &found, Quorums::Overlap, ghost).ok);
     }
 }

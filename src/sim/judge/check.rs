@@ -41,6 +41,7 @@ pub mod results;
 pub mod sequence;
 pub mod session;
 pub mod siblings;
+pub mod sightings;
 pub mod staleness;
 pub mod storage;
 pub mod types;
@@ -93,6 +94,7 @@ fn of_replies(cluster: ClusterId, history: &[Operation], quorums: Quorums, ghost
     for key in writes::keys(cluster, &kept) {
         contexts.examine(&key);
         visible.examine(&key);
+        visible.follow(&key, quorums, ghost);
         siblings.examine(&key);
     }
     let mut checks =
@@ -134,11 +136,14 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
     };
     let sequence =
         strict.contains(&true).then(|| sequence::check(&ghost.without_lost(history), is_strict, was_short));
+    let (n, timeout) = (scenario.nodes[0].n, scenario.nodes[0].consistency.timeout);
+    let sloppy = scenario.expect.sloppy_sequence.0.then(|| sequence::check_sloppy(history, n, timeout));
     let history = ghost.without_abandoned(history);
     let history = before_forgetting(&history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
     checks.extend(results::check(&ghost.without_lost(&history), quorums, periods, counts));
     checks.extend(sequence);
+    checks.extend(sloppy);
     checks.push(registers);
     checks
 }
@@ -151,11 +156,11 @@ pub fn of_world(
     violations: &[Finding],
     ghost: &Ghost,
 ) -> Vec<Check> {
-    let cluster = scenario.nodes[0].cluster;
+    let (cluster, quorums) = (scenario.nodes[0].cluster, Quorums::of_clients(scenario));
     let mut checks = std::vec![
         nodes(scenario, violations),
         match ghost.are_dots_comparable() {
-            true => durable::check(cluster, &without_forked_registers(history, ghost), probe, ghost),
+            true => durable::check(cluster, &without_forked_registers(history, ghost), probe, quorums, ghost),
             false => handover::check(history, probe, ghost),
         },
         provenance::held(history, probe),

@@ -91,6 +91,8 @@ pub struct Ghost {
     predicted: SortedSet<Version>,
     /// The versions that the cluster has [given up](super::abandoned) along with a member.
     abandoned: SortedSet<Version>,
+    /// Whether any layout has declared a member lost or may have been forced.
+    has_lost_member: bool,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// of the first such loss.
     forgotten: SortedMap<Bytes, Instant>,
@@ -124,6 +126,15 @@ impl Ghost {
 
     pub fn note_abandoned(&mut self, versions: Vec<Version>) {
         self.abandoned.extend(versions);
+    }
+
+    pub fn note_lost_member(&mut self) {
+        self.has_lost_member = true;
+    }
+
+    /// Returns whether the replicas of a key may have rightly lost something that a read had returned.
+    pub fn may_have_lost_reads(&self, key: &Bytes) -> bool {
+        self.has_lost_member || self.has_forgotten(key)
     }
 
     /// Returns the history, with the outcome changed to unknown for each write that the cluster has given up. Such a
@@ -433,17 +444,23 @@ fn has_given_up(host: &Host, key: &[u8], known: Option<&Placement>) -> bool {
     layouts.is_some_and(|(newest, known)| !newest.owns(host.id(), slot_of(key)) && supersedes(newest, known))
 }
 
-/// Returns whether a new replica has received a key and then lost it to damage. The replica does not fetch the key
-/// again before it notices the damage, and by then the departing replica may have removed its copy.
+/// Returns whether a new replica has received a key and may then have lost it. The replica does not fetch the key again
+/// before it notices the loss, and by then the departing replica may have removed its copy. An empty or old disk shows
+/// no damage, but the change can end on the strength of the replica's earlier report.
 fn has_damaged_heir(
     world: &World,
     placement: &Placement,
     key: &[u8],
     damaged: &mut SortedMap<usize, Option<Remains>>,
 ) -> bool {
+    let has_reported = |heir| {
+        let mut running = world.hosts().iter().filter_map(|host| host.node.as_ref());
+        running.any(|node| node.node().look().view().standing(heir).whole == placement.id())
+    };
     damaged.iter_mut().any(|(&host, store)| {
-        placement.gains(world.hosts()[host].id(), slot_of(key))
-            && store.as_mut().is_some_and(|store| store.load(key).is_none())
+        let heir = world.hosts()[host].id();
+        placement.gains(heir, slot_of(key))
+            && (has_reported(heir) || store.as_mut().is_some_and(|store| store.load(key).is_none()))
     })
 }
 

@@ -37,6 +37,7 @@ pub mod own_writes;
 pub mod reads;
 pub mod replies;
 pub mod requests;
+pub mod retries;
 pub mod sloppy_reads;
 pub mod stages;
 pub mod subject;

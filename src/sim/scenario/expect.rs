@@ -43,6 +43,7 @@ pub(super) struct File {
     served: Option<Served>,
     endurance: Option<As<Duration>>,
     last_read: BTreeMap<String, Vec<String>>,
+    sloppy_sequence: bool,
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
     staleness: Staleness,
@@ -145,6 +146,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         served: file.served.map(|served| served.check(stage)).transpose()?,
         endurance: file.endurance.map(|span| span.0),
         last_read: file.last_read.into_iter().collect(),
+        sloppy_sequence: Unhashed(file.sloppy_sequence),
         throughput: file.throughput.map(|share| share.0),
         latency: file
             .latency

@@ -51,6 +51,8 @@ pub struct Expect {
     pub endurance: Option<Duration>,
     /// The values that the last read of each key must return, in any order.
     pub last_read: SortedMap<String, Vec<String>>,
+    /// Whether the faults are mild enough for sloppy commands that do not overlap to behave much as in Redis.
+    pub sloppy_sequence: Unhashed<bool>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.
     pub throughput: Option<Ppm>,
     /// Latency limits for successful operations, in nanoseconds.

@@ -14,10 +14,11 @@ use crate::sim::world::fault::spans;
 use crate::sim::world::operation::End;
 
 /// The limits that an `[expect]` table may contain, each with the check that enforces it.
-pub const LIMITS: [(&str, &str); 17] = [
+pub const LIMITS: [(&str, &str); 18] = [
     ("availability", "availability"),
     ("failures", "availability"),
     ("served", "served"),
+    ("sloppy_sequence", "sloppy-sequence"),
     ("throughput", "throughput"),
     ("latency", "latency"),
     ("staleness", "staleness"),

@@ -187,7 +187,7 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(read) = self.open.get_mut(&op).filter(|read| read.is_timely(ctx.now.mono)) else {
+        let Some(read) = self.open.get_mut(&op) else {
             return ctx.fact(Fact::FetchLate);
         };
         if read.tally.asks_keeper(node) {
@@ -228,9 +228,14 @@ impl Reads {
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
             // The sender no longer replicates the slot. The read restarts once this node has the sender's layouts.
-            Held::Hints(_) => {
+            Held::Hints(hints) => {
                 ctx.ask_whether_change_ended(node);
-                return ctx.fact(Fact::FetchLate);
+                ctx.fact(Fact::FetchLate);
+                // Or it is a new replica that cannot adopt the layout, and would keep a read of a missing key waiting.
+                let is_new = ctx.placement.is_some_and(|it| it.gains(node, slot_of(&read.key)));
+                if read.consistency.sloppy && is_new && hints.is_empty() && !read.tally.expects(node) {
+                    read.tally.silent(node);
+                }
             }
         }
         self.advance(op, replica, ctx);
@@ -343,7 +348,7 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(read) = self.open.get_mut(&op).filter(|read| read.is_timely(ctx.now.mono)) else { return };
+        let Some(read) = self.open.get_mut(&op) else { return };
         let Some(goal) = &mut read.goal else { return };
         if ack.is_none() && read.consistency.sloppy && !read.replied && goal.unstored().any(|it| it == node) {
             if !ctx.view.standing(node).load.has_space() {

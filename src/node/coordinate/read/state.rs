@@ -84,12 +84,6 @@ impl Read {
         !self.replied || !self.tally.settled()
     }
 
-    /// Returns whether a reply may still be used. After a pause, a reply can get ahead of the deadline's timer, but a
-    /// rebuild [relies on the deadline](crate::node::repair::old_answers).
-    pub fn is_timely(&self, now: Instant) -> bool {
-        self.replied || now <= self.deadline
-    }
-
     /// Returns whether the read should give up on `replica`, which went silent at `since`.
     pub fn gives_up(&self, replica: NodeId, since: Instant, now: Instant) -> bool {
         let is_long = now.since(since).saturating_mul(PARTS_OF_TIMEOUT) >= self.consistency.timeout;

@@ -221,6 +221,7 @@ impl Registers {
     /// round.
     fn propose(&mut self, key: &Bytes, base: &Siblings, mut next: Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
+        round.is_confirming = false;
         let ballot = round.ballot;
         self.highest = self.highest.max(ballot.round);
         match base.accepted().filter(|_| next == *base) {
@@ -267,10 +268,6 @@ impl Registers {
             return ctx.fact(Fact::StoreLate);
         };
         let Some(round) = self.rounds.get_mut(&key) else { return };
-        // After a pause, a reply can get ahead of the deadlines' timers, but a rebuild relies on the deadlines.
-        if round.tasks.iter().filter_map(|op| self.tasks.get(op)).all(|task| task.deadline < ctx.now.mono) {
-            return ctx.fact(Fact::StoreLate);
-        }
         if node != ctx.me() && answer != RegisterAnswer::Unable {
             round.pace(ctx.responses).note(node, round.asked, ctx.now.mono);
         }
@@ -316,6 +313,11 @@ impl Registers {
                     self.promised(key, &newest, replica, ctx);
                 }
             }
+            RoundPhase::Accept(state) if self.must_confirm(key, round, state, replica, ctx) => {
+                let phase = round.phase.clone();
+                self.rounds.get_mut(key).into_iter().for_each(|round| round.is_confirming = true);
+                self.ask(key, phase, ctx);
+            }
             RoundPhase::Accept(state) if round.poll.is_chosen() => {
                 let (state, replicas) = (state.clone(), round.poll.acks());
                 self.evictions.keep(key, &round.evicted, ctx.now.wall);
@@ -324,6 +326,25 @@ impl Registers {
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
         }
+    }
+
+    /// Returns whether the votes for a chosen change have to be collected again, because this node has no copy of it.
+    ///
+    /// A table repair may have destroyed the first vote and refetched the key before any other replica had the change.
+    /// A repair that destroys a vote from the second poll finds the change on the voters of the first.
+    fn must_confirm(
+        &self,
+        key: &Bytes,
+        round: &Round,
+        state: &Siblings,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> bool {
+        round.poll.is_chosen()
+            && !round.poll.has_accepted(ctx.me())
+            && !round.is_confirming
+            && round.tasks.iter().filter_map(|op| self.tasks.get(op)).any(is_open_change)
+            && replica.store.look_at(key, ctx.disk, |held| held.ballot() == state.ballot()) != Ok(true)
     }
 
     /// Resumes the rounds that may have been waiting for the time that a peer has just reported.

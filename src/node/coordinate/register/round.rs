@@ -75,6 +75,8 @@ pub struct Round {
     pub outcomes: Vec<(OpId, Outcome)>,
     /// Whether the tasks were last applied to an expired value. A round may apply its tasks several times.
     pub deletes_expired: bool,
+    /// Whether a majority has accepted the current proposal, and the round is collecting the votes a second time.
+    pub is_confirming: bool,
     /// The records of earlier requests that the tasks evicted when they were last applied.
     pub evicted: EvictionBatch,
     /// The number of times other proposers have outbid the round.
@@ -117,6 +119,7 @@ impl Round {
             proposed: Vec::new(),
             outcomes: Vec::new(),
             deletes_expired: false,
+            is_confirming: false,
             evicted: EvictionBatch::default(),
             disturbed: 0,
             outbid: RegisterBallot::default(),

@@ -104,6 +104,28 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
 }
 
+#[test]
+fn a_proposer_collects_the_votes_twice_only_if_it_has_no_copy_of_its_change() {
+    for (has_copy, polls) in [(true, 1), (false, 2)] {
+        let mut proposer = Proposer::new();
+        proposer.add(1);
+        let (mut op, state) = proposer.promise(&Arc::default());
+        if has_copy {
+            let Proposer { bench, key, .. } = &mut proposer;
+            let before = Previous::of(&Siblings::default());
+            bench.replica.store.save(key, before, &state, &mut bench.disk).expect("the disk has space");
+        }
+        for poll in 1..=polls {
+            (2..=3).for_each(|node| proposer.answer(op, node, RegisterAnswer::Accepted));
+            if poll < polls {
+                assert_eq!(proposer.outcomes(), []);
+                op = proposer.proposed().0;
+            }
+        }
+        assert_eq!(proposer.results(), [1]);
+    }
+}
+
 /// Queues an increment for each request number, and returns the state after two rounds.
 fn add_with_ids(proposer: &mut Proposer, numbers: impl Iterator<Item = u64>) -> Arc<Siblings> {
     for number in numbers {

@@ -36,8 +36,8 @@ use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
 const PARKED_SHARE: u64 = 4;
-/// A [fragile](is_fragile) write waits for a majority for its timeout divided by this number.
-const DOUBT_SHARE: u64 = 4;
+/// A write that a stale copy would spoil waits for a majority for its timeout divided by this number.
+pub const DOUBT_SHARE: u64 = 4;
 
 /// A write that is waiting for answers from the other replicas, or is parked.
 #[derive(Clone, Debug, Hash)]
@@ -251,14 +251,21 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
     }
 }
 
+/// Returns how far the choice of an actor can rely on `certainty`. A replica that has just restarted may have passed on
+/// a lost write of this node, and then lost it too. No answer shows that write, and yet the other `replicas` accept the
+/// frame until they hear of the restart.
+pub fn about_own_writes(certainty: Certainty, replicas: &[NodeId], ctx: &Context) -> Certainty {
+    let may_relay = |&node: &NodeId| node != ctx.me() && ctx.responses.is_unannounced(node, ctx.now.mono);
+    if certainty == Certainty::Asked && replicas.iter().any(may_relay) { Certainty::Alone } else { certainty }
+}
+
 /// The writes that are waiting for answers, indexed by the query's operation ID.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Questions(SortedMap<OpId, Question>);
 
 impl Questions {
-    /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas. A strict query
-    /// for a `quorum` also goes to the replicas that have been silent, because it cannot do without them. So does a
-    /// sloppy one if all replicas have been silent.
+    /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas. A query for a
+    /// `quorum` also goes to the replicas that have been silent, because the others may be unable to answer.
     pub fn ask(
         &mut self,
         asker: Asker,
@@ -273,9 +280,8 @@ impl Questions {
         let is_strict = quorum.is_some() && !consistency.sloppy;
         let mut waits_for = if is_strict { Vec::new() } else { keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
-        let is_alone = quorum.is_some() && certainty(route, ctx) == Certainty::Alone;
         waits_for.retain(|&node| {
-            node != ctx.me() && (is_strict || ctx.responds(node) || is_alone && ctx.usable(node))
+            node != ctx.me() && (is_strict || ctx.responds(node) || quorum.is_some() && ctx.usable(node))
         });
         let patience = ctx.patience(route.slot, ctx.responses.read_patience());
         let question = Question::begin(asker, route, request, consistency, patience, ctx);

@@ -513,7 +513,7 @@ impl Writes {
     /// Advances a write after a response.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(write) = self.open.get_mut(&op) else { return };
-        if !write.replied && write.is_met() {
+        if !write.replied && write.is_met() && !write.awaits_reports(ctx) {
             if write.kind == WriteKind::Plain && write.beside.is_some() {
                 return self.write_again(op, replica, ctx);
             }
@@ -543,11 +543,11 @@ impl Writes {
     /// write kept its original dot, two concurrent writes could replace each other, leaving the key with no value.
     fn write_again(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(mut first) = self.open.remove(&op) else { return };
-        let numbered = first.is_timely(ctx).then(|| number_again(&first, replica, ctx).ok()).flatten();
-        let Some(Some((numbered, position))) = numbered else {
+        let numbered = number_again(&first, replica, ctx);
+        let Ok(Some((numbered, position))) = numbered else {
             // If a later write has overwritten the value, this write counts as successful. If this node cannot store
             // the value a second time, the outcome is unknown.
-            let outcome = if numbered.is_some() {
+            let outcome = if numbered.is_ok() {
                 first.written(ctx.identity.cluster)
             } else {
                 first.unknown(ctx.identity.cluster)

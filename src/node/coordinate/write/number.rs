@@ -420,6 +420,7 @@ fn choose_actor<V: Value>(
     if !basis.has_asked() && depends_on_lifetime(&request.command, seen, before, ctx.now.wall) {
         return None;
     }
+    let certainty = ask::about_own_writes(certainty, replicas, ctx);
     let counting = before.counting_actors();
     unused(before, || numbering.actor(before.clock(), &counting, certainty, replicas))
 }

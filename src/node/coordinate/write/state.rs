@@ -10,12 +10,13 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
-use crate::causal::siblings::Siblings;
+use crate::causal::siblings::{Siblings, Version};
 use crate::causal::types::edit::Edit;
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
+use crate::node::coordinate::write::ask::DOUBT_SHARE;
 use crate::node::message::Message;
 use crate::node::request::Outcome;
 use crate::quorum::need::Knob;
@@ -143,10 +144,20 @@ impl WriteOp {
         (is_told || all_have_replied()) && self.keepers.is_empty() && self.tally.is_met()
     }
 
-    /// Returns whether a second round may still begin. After a pause, a reply can get ahead of the deadline's timer,
-    /// and may report a write that began long after the client gave up on this one.
-    pub fn is_timely(&self, ctx: &Context) -> bool {
-        ctx.now.mono < self.deadline
+    /// Returns whether a plain delete still waits for a majority of the replicas, although stand-ins have met W. Only
+    /// the replicas can report the data that the delete has missed, and a tombstone does not hide a counter, set or
+    /// hash. The delete waits as long as a removal would.
+    pub fn awaits_reports(&self, ctx: &Context) -> bool {
+        let hints = self.tally.hints();
+        let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
+        let is_delete = |version: &Version| version.dot == self.dot && version.value.is_none();
+        let is_hopeful = |node| node != ctx.me() && ctx.may_respond(node) && !ctx.is_overdue(node);
+        self.kind == WriteKind::Plain
+            && hints > 0
+            && self.tally.acks().saturating_sub(hints) < self.tally.needed().min(majority)
+            && self.siblings.versions().iter().any(is_delete)
+            && self.tally.waits_for().any(is_hopeful)
+            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
     }
 
     /// Records the versions that a node already stores and that the write does not cover.

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
 
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use rustix::fs::{Advice, FallocateFlags, IFlags, fadvise, fallocate, ioctl_getflags, ioctl_setflags};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use crate::disk::DiskError;
@@ -68,6 +68,12 @@ struct State {
 impl OpenFile {
     pub fn new(file: File, is_log: bool) -> io::Result<OpenFile> {
         let len = file.metadata()?.len();
+        if is_log && len == 0 {
+            // Btrfs would otherwise need new space to overwrite the zeros, so a full disk would fail the next sync. The
+            // flag takes effect only on an empty file.
+            let _unsupported =
+                ioctl_getflags(&file).and_then(|flags| ioctl_setflags(&file, flags | IFlags::NOCOW));
+        }
         let state = State {
             len,
             room: len,

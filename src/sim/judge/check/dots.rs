@@ -137,6 +137,20 @@ impl<'a> Dots<'a> {
         self.anonymous(clock) > 0 || (self.unknown(end) > 0 && has_entry())
     }
 
+    /// Returns whether `clock` may cover an anonymous dot that `other` does not cover.
+    pub fn may_be_anonymous(&self, clock: &Clock, other: &Clock) -> bool {
+        let has_anonymous = |&Dot { actor, counter }: &Dot| {
+            let known = other.contiguous(actor);
+            let of_actor = self.acknowledged.get(&actor).map_or(&[][..], Vec::as_slice);
+            let upto = |counter| of_actor.partition_point(|named| named.counter <= counter) as u64;
+            // A new series leaves a gap in the counters, which may hide any number of dots.
+            counter > known && counter - known > upto(counter) - upto(known)
+        };
+        clock.floor() > other.floor()
+            || clock.entries().iter().any(has_anonymous)
+            || clock.cloud().iter().any(|&dot| !other.covers(dot) && self.find(dot).is_none())
+    }
+
     /// Returns the dots of the acknowledged writes that `clock` covers but `other` does not.
     pub fn beyond<'s>(&'s self, clock: &'s Clock, other: &'s Clock) -> impl Iterator<Item = Dot> + 's {
         let entries = self.covered(clock).flat_map(|Dot { actor, counter }| {

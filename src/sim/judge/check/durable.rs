@@ -13,7 +13,8 @@
 //! acknowledged version. The acknowledged version may therefore be missing if the contexts of later writes cover
 //! everything that a read of its value observed. The same applies if another request wrote to the key without a
 //! context, because such a write can replace a version that no client has read. The check is imprecise here: a write
-//! without a context excuses the loss of more versions than it could have replaced.
+//! without a context excuses the loss of more versions than it could have replaced. [`Sightings`] narrow these
+//! excuses, and also protect the unacknowledged values that clients have read.
 //!
 //! If a fault destroys the last copy of a write, the [`ghost`](crate::sim::judge::ghost) predicts the loss. Such a loss
 //! is counted but not reported as a finding. The same applies to a write that the cluster has
@@ -45,8 +46,9 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::judge::check::keys::by_key;
-use crate::sim::judge::check::writes::may_stand;
+use crate::sim::judge::check::recency::Quorums;
+use crate::sim::judge::check::sightings::Sightings;
+use crate::sim::judge::check::writes::{keys, may_stand};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Operation};
@@ -55,11 +57,17 @@ use crate::sim::world::operation::{Class, End, Operation};
 const TWICE: &str = "same-dot";
 
 /// Checks the nodes' final data against the history.
-pub fn check(cluster: ClusterId, history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
+pub fn check(
+    cluster: ClusterId,
+    history: &[Operation],
+    probe: &Probe,
+    quorums: Quorums,
+    ghost: &Ghost,
+) -> Check {
     let mut findings = Findings::default();
     let (mut acknowledged, mut predicted) = (0, 0);
-    for (key, operations) in by_key(history) {
-        let found = probe.keys.get(key);
+    for key in keys(cluster, history) {
+        let found = probe.keys.get(key.name);
         let held = found.map(Key::merged).unwrap_or_default();
         let hinted = found.map_or(&[][..], |key| &key.hinted);
         let judge = |write: &Operation, kind: &'static str, why: &dyn Fn() -> String| {
@@ -69,7 +77,13 @@ pub fn check(cluster: ClusterId, history: &[Operation], probe: &Probe, ghost: &G
                 findings.add(|| Finding::new(kind, format!("{write}: {}", why())).by(write));
             }
         };
-        acknowledged += check_key(cluster, key, &operations, &held, hinted, judge);
+        acknowledged += check_key(cluster, key.name, &key.operations, &held, hinted, judge);
+        // The `visibility` check reports the values that have vanished from a read.
+        Sightings::of(&key, quorums, ghost, &mut Findings::default()).check_held(
+            &held,
+            hinted,
+            &mut findings,
+        );
     }
     let looked_at = match predicted {
         0 => format!("{acknowledged} acknowledged writes, all present or knowingly replaced"),
@@ -216,7 +230,7 @@ mod tests {
     use crate::sim::world::operation::Kind;
 
     fn checked(sample: &Sample) -> Check {
-        check(CLUSTER, &sample.history, &sample.probe(), &Ghost::default())
+        check(CLUSTER, &sample.history, &sample.probe(), Quorums::Overlap, &Ghost::default())
     }
 
     #[test]
@@ -304,7 +318,7 @@ mod tests {
         let mut sample = Sample::default();
         let is_kept = |sample: &Sample| {
             let swept = Sample { held: Siblings::missing(1), ..sample.clone() };
-            check(CLUSTER, &sample.history, &swept.probe(), &Ghost::default()).ok
+            check(CLUSTER, &sample.history, &swept.probe(), Quorums::Overlap, &Ghost::default()).ok
         };
         sample.edit(Kind::Incr, "1");
         assert!(!is_kept(&sample));

@@ -141,6 +141,12 @@ pub fn must_observe(quorums: Quorums, periods: &[Period]) -> impl Fn(&Operation,
     }
 }
 
+/// Returns a predicate for whether a majority of the replicas have a read's result on disk.
+pub fn is_on_majority(quorums: Quorums, periods: &[Period]) -> impl Fn(&Operation) -> bool {
+    let rules = Rule::all(quorums, periods);
+    move |read| rules.iter().any(|rule| rule.count(read, Quorums::of) > rule.quorums.n() / 2)
+}
+
 /// Checks the recency of all reads and plain writes.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
     check_some("recency", cluster, history, quorums, &[], |_| true)

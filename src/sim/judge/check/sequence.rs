@@ -5,6 +5,8 @@
 //! nodes may disagree about whether the key still exists. The next plain put or delete makes the key known again. The
 //! check abandons a key after a write that has an unknown outcome or lacks a strict majority, because such a write can
 //! take effect at any later time.
+//!
+//! [`check_sloppy`] compares the part of this behaviour that the default mode promises too.
 
 mod model;
 
@@ -13,11 +15,43 @@ use std::string::String;
 use std::vec::Vec;
 
 use self::model::{Model, Reply};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::node::request::Rejection;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::world::operation::{End, Kind, Operation};
+
+/// A sloppy removal may give up on the other replicas after a quarter of the timeout, or slightly earlier if it was
+/// forwarded. An operation is prompt if it takes less than the timeout divided by this number.
+const PROMPT_SHARE: u64 = 5;
+
+/// What the quorums promise.
+#[derive(Clone, Copy)]
+enum Promise {
+    Strict { was_short: bool },
+    Sloppy { majority: u8 },
+}
+
+impl Promise {
+    /// Returns whether the reply to this kind of operation is the same as in Redis.
+    fn covers_reply(self, kind: Kind) -> bool {
+        match self {
+            Promise::Strict { was_short } => !(was_short && kind == Kind::Delete),
+            Promise::Sloppy { .. } => matches!(kind, Kind::Get | Kind::Srem | Kind::Hdel | Kind::Expire),
+        }
+    }
+
+    /// Returns whether the operation has the same effect on `model` as in Redis.
+    fn covers_effect(self, operation: &Operation, model: &Model) -> bool {
+        matches!(self, Promise::Strict { .. }) || !model.needs_latest_copy(operation)
+    }
+
+    /// Returns whether later operations may miss a write, because it has relied on stand-ins.
+    fn may_hide(self, write: &Operation) -> bool {
+        let Promise::Sloppy { majority } = self else { return false };
+        matches!(write.result, End::Written { durable, .. } if durable < majority)
+    }
+}
 
 /// Checks the keys that are not registers. `is_strict` returns whether an operation overlaps all majorities. If a node
 /// `was_short` of space, the replies to deletes are not compared, because such a node deletes without catching up.
@@ -30,16 +64,36 @@ pub fn check(history: &[Operation], is_strict: impl Fn(&Operation) -> bool, was_
         _ => operation.is_write(),
     };
     for operations in by_key(history.iter().filter(counts)).into_values() {
-        compared += check_key(&operations, &is_strict, was_short, &mut findings);
+        compared += check_key(&operations, &is_strict, Promise::Strict { was_short }, &mut findings);
     }
     findings.conclude("sequence", format!("{compared} replies, each the same as in Redis"))
 }
 
-/// Checks the operations on one key, which are sorted by start time. Returns the number of replies compared.
+/// Checks a run with sloppy majorities of `n` replicas. Only a scenario can request this check, because a history does
+/// not show whether the clocks agree, or whether a coordinator has long been cut off.
+pub fn check_sloppy(history: &[Operation], n: u8, timeout: Duration) -> Check {
+    let (mut findings, mut compared, majority) = (Findings::default(), 0, n / 2 + 1);
+    let counts = |operation: &&Operation| match operation.result {
+        _ if operation.is_strong => false,
+        End::Found { sources, .. } => sources.replicas >= majority,
+        End::Rejected(_) => false,
+        _ => operation.is_write(),
+    };
+    let is_prompt = |operation: &Operation| {
+        operation.end.is_some_and(|end| end.since(operation.start) < timeout.divided(PROMPT_SHARE))
+    };
+    for operations in by_key(history.iter().filter(counts)).into_values() {
+        compared += check_key(&operations, is_prompt, Promise::Sloppy { majority }, &mut findings);
+    }
+    findings.conclude("sloppy-sequence", format!("{compared} replies, each the same as in Redis"))
+}
+
+/// Checks the operations on one key, which are sorted by start time, up to the first one for which `is_sound` returns
+/// false. Returns the number of replies compared.
 fn check_key(
     operations: &[&Operation],
-    is_strict: impl Fn(&Operation) -> bool,
-    was_short: bool,
+    is_sound: impl Fn(&Operation) -> bool,
+    promise: Promise,
     findings: &mut Findings,
 ) -> u64 {
     let writes =
@@ -49,24 +103,29 @@ fn check_key(
     let (mut last, mut busy_until): (Option<&Operation>, Option<Instant>) = (None, None);
     for (place, &operation) in operations.iter().enumerate() {
         next_writes.next_if(|&(other, _)| other == place);
-        let (Some(reply), Some(end), true) = (reply(operation), operation.end, is_strict(operation)) else {
+        let (Some(reply), Some(end), true) = (reply(operation), operation.end, is_sound(operation)) else {
             break;
         };
         let is_alone =
             busy_until < Some(operation.start) && next_writes.peek().is_none_or(|(_, next)| end < next.start);
-        let mut known =
-            model.clone().filter(|_| is_alone).and_then(|model| model.during(operation.start, end));
+        let mut known = model
+            .clone()
+            .filter(|model| is_alone && promise.covers_effect(operation, model))
+            .and_then(|model| model.during(operation.start, end));
         if operation.is_write() && operation.context.is_some() {
             known = None;
         }
         if let Some(expected) = known.as_mut().and_then(|model| model.apply(operation))
-            && !(was_short && operation.kind == Kind::Delete)
+            && promise.covers_reply(operation.kind)
         {
             compared += 1;
             if expected != reply {
                 findings.add(|| mismatch(operation, &reply, &expected, last));
                 break;
             }
+        }
+        if promise.may_hide(operation) {
+            break;
         }
         if writes(operation) {
             let replaces = matches!(operation.kind, Kind::Put | Kind::Delete) && operation.context.is_none();
@@ -99,7 +158,6 @@ fn mismatch(operation: &Operation, reply: &Reply, expected: &Reply, last: Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Duration;
     use crate::sim::judge::check::sample::Sample;
     use crate::sim::world::operation::Lifetime;
 
@@ -139,6 +197,45 @@ mod tests {
         history = not_removed();
         history[1].result = End::Unknown;
         assert!(passes(&history));
+    }
+
+    /// Returns whether a sloppy run passes in which a removal has had no effect, once `change` has been applied.
+    fn sloppy_passes(change: impl Fn(&mut [Operation])) -> bool {
+        let mut history = not_removed();
+        change(&mut history);
+        check_sloppy(&history, 3, Duration(40)).ok
+    }
+
+    fn set_reply(write: &mut Operation, number: i64, replicas: u8) {
+        let End::Written { result, durable, .. } = &mut write.result else { panic!("not a write") };
+        (*result, *durable) = (number, replicas);
+    }
+
+    #[test]
+    fn a_sloppy_removal_must_find_and_remove_the_member() {
+        assert!(!sloppy_passes(|_| ()));
+        assert!(!sloppy_passes(|history| set_reply(&mut history[1], 0, 1)), "stand-ins excuse no reply");
+    }
+
+    #[test]
+    fn stand_ins_and_long_waits_excuse_a_sloppy_read() {
+        assert!(sloppy_passes(|history| set_reply(&mut history[1], 1, 1)));
+        assert!(sloppy_passes(|history| history[1].end = Some(history[1].start + Duration(8))));
+        assert!(sloppy_passes(|history| {
+            let End::Found { sources, .. } = &mut history[2].result else { panic!("not a read") };
+            sources.replicas = 1;
+        }));
+    }
+
+    #[test]
+    fn a_sloppy_addition_may_miscount_or_mix_types() {
+        let mut sample = Sample::default();
+        sample.edit(Kind::Sadd, "a");
+        set_reply(&mut sample.history[0], 0, 2);
+        sample.held = Default::default();
+        sample.edit(Kind::Incr, "1");
+        sample.read();
+        assert!(check_sloppy(&sample.history, 3, Duration(40)).ok && !passes(&sample.history));
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //! the value, because replicas always receive clocks and versions together. The rule therefore holds for every read,
 //! regardless of quorum size or failures.
 //!
+//! [`Sightings`] limit how long a write without a response can serve as an excuse.
 //! [`context`](super::context) checks that the contexts themselves are correct.
 
 use std::format;
@@ -21,7 +22,10 @@ use crate::base::sorted::SortedMap;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::check::recency::Quorums;
+use crate::sim::judge::check::sightings::Sightings;
 use crate::sim::judge::check::writes::{KeyCheck, Known, Write, Writes};
+use crate::sim::judge::ghost::Ghost;
 use crate::sim::world::operation::{End, Operation};
 
 /// The puts whose values a read may still have to return. All other puts have been replaced by writes that nearly every
@@ -40,6 +44,13 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
 pub struct VisibilityCheck {
     findings: Findings,
     reads: u64,
+}
+
+impl VisibilityCheck {
+    /// Compares each read of a key with the earlier responses.
+    pub fn follow(&mut self, key: &Writes, quorums: Quorums, ghost: &Ghost) {
+        Sightings::of(key, quorums, ghost, &mut self.findings);
+    }
 }
 
 impl KeyCheck for VisibilityCheck {

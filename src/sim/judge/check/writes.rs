@@ -38,7 +38,7 @@ pub struct Write<'a> {
     /// which replaced fewer versions than the second did. The first dot appears in no response.
     pub is_again: bool,
     /// The start time of the request's first attempt. A later attempt may be acknowledged with the first attempt's dot.
-    began: Instant,
+    pub began: Instant,
     /// A clock covering the versions that the write replaced, if known.
     known: OnceCell<Option<Clock>>,
     /// The indices of the writes that replaced this write's version.
@@ -179,6 +179,11 @@ impl<'a> Writes<'a> {
         known.as_ref()
     }
 
+    /// Returns a clock covering the versions that any attempt at a write's request replaced, if known.
+    pub fn replaced_by_request<'w>(&self, write: &'w Write) -> Option<&'w Clock> {
+        self.replaced(write).filter(|_| write.operation.context.is_some() || !write.is_retried)
+    }
+
     /// Returns whether `write` is known to have replaced the version identified by `dot`.
     pub fn has_seen(&self, write: &Write, dot: Dot) -> bool {
         self.replaced(write).is_some_and(|known| known.covers(dot))
@@ -218,16 +223,15 @@ impl<'a> Writes<'a> {
         let dot = write.operation.dot();
         write.began <= known.end
             && (dot.is_some_and(|dot| known.clock.covers(dot))
-                || (known.anonymous && (dot.is_none() || write.is_retried || write.is_again)))
+                || (known.anonymous && write.may_be_anonymous()))
     }
 
     /// Returns whether `by` could have replaced version `dot`, which `write` created. This includes the case where `by`
     /// replaced the version from another attempt at the same request, even though that version's dot is unknown.
     fn could_replace(&self, by: &Write, write: &Write, dot: Dot, known: &Known) -> bool {
         let is_same = write.operation.request.is_some() && write.operation.request == by.operation.request;
-        let replaced = self.replaced(by).filter(|_| by.operation.context.is_some() || !by.is_retried);
         !is_same
-            && match replaced {
+            && match self.replaced_by_request(by) {
                 Some(replaced) => {
                     replaced.covers(dot) || (write.is_retried && self.dots().anonymous(replaced) > 0)
                 }
@@ -311,5 +315,10 @@ impl<'a> Write<'a> {
         let (known, replacers, found, gone_by) = Default::default();
         let is_again = matches!(operation.result, End::Written { rounds: 2.., .. });
         Write { operation, dot, is_retried, is_again, began, known, replacers, found, gone_by }
+    }
+
+    /// Returns whether the write may have a dot that appears in no response.
+    pub fn may_be_anonymous(&self) -> bool {
+        self.operation.dot().is_none() || self.is_retried || self.is_again
     }
 }

@@ -1,5 +1,5 @@
 //! [`Requests`]: keeps a [`Transcript`] of each node's latest requests, and applies the rules for [`reads`],
-//! [`writes`], [`counters`](super::counters) and [`handoffs`] to them.
+//! [`writes`], [`retries`](super::retries), [`counters`](super::counters) and [`handoffs`] to them.
 //!
 //! During a fault, a sloppy quorum may rightly miss a write, so the clients' history proves little. A transcript shows
 //! what the coordinator knew, and therefore what it had to do.
@@ -17,6 +17,7 @@ use crate::node::wire::Sender;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::protocol::counters::Counters;
+use crate::sim::judge::protocol::retries::Retries;
 use crate::sim::judge::protocol::subject::Subject;
 use crate::sim::judge::protocol::transcript::{RoundTrip, Transcript};
 use crate::sim::judge::protocol::{handoffs, reads, writes};
@@ -29,6 +30,7 @@ const FOLLOWED: usize = 32;
 pub struct Requests {
     nodes: Vec<Transcripts>,
     counters: Counters,
+    retries: Retries,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -49,7 +51,8 @@ enum Entry<'a> {
 
 impl Requests {
     pub fn new(hosts: usize) -> Requests {
-        Requests { nodes: std::vec![Transcripts::default(); hosts], counters: Counters::default() }
+        let (counters, retries) = Default::default();
+        Requests { nodes: std::vec![Transcripts::default(); hosts], counters, retries }
     }
 
     pub fn forget(&mut self, host: usize) {
@@ -71,9 +74,9 @@ impl Requests {
             let Some(round) = it.rounds.last() else { continue };
             let found = match (entry, round.errand) {
                 (Entry::Round, Errand::Read(_)) => reads::asks_keepers(it, round, node),
-                (Entry::Round, Errand::Write(_)) => {
-                    writes::sent(it, node).or_else(|| self.counters.check(it, swept, node))
-                }
+                (Entry::Round, Errand::Write(_)) => writes::sent(it, node)
+                    .or_else(|| self.counters.check(it, swept, node))
+                    .or_else(|| self.retries.check(it, node)),
                 (Entry::Round, Errand::Handoff { target }) => handoffs::sent(&it.key, round, target, node),
                 (Entry::Response(_), Errand::Read(_)) => reads::heard(it, round, step, node),
                 (Entry::Response(from), Errand::Handoff { .. }) => {
@@ -81,6 +84,7 @@ impl Requests {
                 }
                 (Entry::Outcome(outcome), Errand::Read(_)) => reads::answered(it, round, outcome, node),
                 (Entry::Outcome(outcome), Errand::Write(_)) => {
+                    self.retries.answered(it, outcome, node.world.now());
                     self.counters.answered(it, outcome, node).or_else(|| writes::answered(it, outcome, node))
                 }
                 // If the outcome comes later than the response, the node has tried to coordinate the write itself.
@@ -106,8 +110,8 @@ impl Transcripts {
                     Some(asker),
                     request.key.clone(),
                     Some(request.clone()),
-                    node.now().mono,
                     self.next?,
+                    node,
                 ));
                 Some((self.open.len() - 1, Entry::Request))
             }
@@ -173,7 +177,7 @@ impl Transcripts {
             // write that is older than its transcript: a repeated forward reopens a transcript that has been dropped.
             Some(at) if is_new || matches!(errand, Errand::Write(_)) && op >= self.open[at].first_op => at,
             None if is_own && is_new => {
-                self.open.push(Transcript::new(errand.asker(), key.clone(), None, node.now().mono, op));
+                self.open.push(Transcript::new(errand.asker(), key.clone(), None, op, node));
                 self.open.len() - 1
             }
             _ => return None,

@@ -23,7 +23,9 @@ pub struct Transcript {
     pub key: Bytes,
     /// The request; `None` if the node is acting on its own behalf.
     pub request: Option<Arc<Request>>,
+    /// The start of the transcript by the node's monotonic clock, and in true time.
     pub began: Instant,
+    pub arrived: Instant,
     /// The node's next operation when the transcript began.
     pub first_op: OpId,
     pub rounds: Vec<RoundTrip>,
@@ -52,11 +54,12 @@ impl Transcript {
         asker: Option<Asker>,
         key: Bytes,
         request: Option<Arc<Request>>,
-        began: Instant,
         first_op: OpId,
+        node: &Subject,
     ) -> Transcript {
         let (rounds, is_retry, is_answered, has_moved) = Default::default();
-        Transcript { asker, key, request, began, first_op, rounds, is_retry, is_answered, has_moved }
+        let (began, arrived) = (node.now().mono, node.world.now());
+        Transcript { asker, key, request, began, arrived, first_op, rounds, is_retry, is_answered, has_moved }
     }
 
     pub fn command(&self) -> Option<&Command> {

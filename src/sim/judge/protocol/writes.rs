@@ -25,16 +25,23 @@ pub fn sent(it: &Transcript, node: &Subject) -> Option<Finding> {
     let mut rounds = it.writes();
     let (first, written) = rounds.next()?;
     if let Some((_, again)) = rounds.next() {
-        return replaces_reports(&it.key, first, again, node);
+        let is_new = || node.has_reported(Fact::WrittenAgain) && !may_have_waited(again);
+        let late = is_timely(it, node).filter(|_| is_new());
+        // A retry rightly ignores the reports that may show later writes.
+        return late.or_else(|| replaces_reports(&it.key, first, again, node).filter(|_| !it.is_retry));
     }
     let needs_hints = it.is_plain() || it.edit().is_some_and(Edit::counts);
     let finding =
         if needs_hints { reads::asks_keepers(it, first, node) } else { keeps_stamp(it, written, node) };
-    // A write by a spare actor may have waited for the disk, and the node's view may have changed in the meantime.
-    let may_have_waited = || written.clock().entries().iter().any(|dot| dot.actor.is_spare());
     finding.or_else(|| {
-        is_timely(it, node).or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited())
+        let late = it.queries().next().and_then(|_| is_timely(it, node));
+        late.or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited(written))
     })
+}
+
+/// A write by a spare actor may have waited for the disk, and the node's view may have changed in the meantime.
+fn may_have_waited(written: &Siblings) -> bool {
+    written.clock().entries().iter().any(|dot| dot.actor.is_spare())
 }
 
 /// Checks that a delete with a context has no fresh stamp, which would hide a concurrent write from Redis clients.
@@ -51,9 +58,8 @@ fn keeps_stamp(it: &Transcript, written: &Siblings, node: &Subject) -> Option<Fi
         .then(|| node.finding("write-altered", Some(&it.key), &deed()))
 }
 
-/// Checks that a write does not begin after its deadline, when it could undo the client's later writes.
+/// Checks that no round of a write begins after its deadline, when it could undo the client's later writes.
 fn is_timely(it: &Transcript, node: &Subject) -> Option<Finding> {
-    it.queries().next()?;
     let (waited, timeout) = (node.now().mono.since(it.began), it.consistency(node)?.timeout);
     let deed =
         || format!("applied a write to {:?} after {waited}, although its timeout is {timeout}", it.key);

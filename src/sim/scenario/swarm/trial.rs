@@ -42,8 +42,8 @@ const TRIALS: [fn(&mut Stream) -> TrialSetup; 20] = [
     loads::lost_zone,
 ];
 
-/// The first trial has three distinct cases, so it is listed twice.
-const PAIRS: [fn(&mut Stream) -> TrialSetup; 9] = [
+/// The first and the last trial have several distinct cases, so they are listed twice.
+const PAIRS: [fn(&mut Stream) -> TrialSetup; 11] = [
     pairs::ill_observers,
     pairs::ill_observers,
     pairs::reads_alone,
@@ -53,6 +53,8 @@ const PAIRS: [fn(&mut Stream) -> TrialSetup; 9] = [
     pairs::wrong_clocks,
     pairs::long_schism,
     pairs::relayed_stragglers,
+    pairs::stale_coordinator,
+    pairs::stale_coordinator,
 ];
 
 /// Returns whether the seed's trial is one of the [pairs].

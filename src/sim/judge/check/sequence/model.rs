@@ -45,6 +45,20 @@ impl Model {
         }
     }
 
+    /// Returns whether a sloppy edit may have another effect if its coordinator has missed a write.
+    /// The edit may then fall under a past expiry time, give the key a second type, or leave an increment in a field.
+    pub fn needs_latest_copy(&self, edit: &Operation) -> bool {
+        let overwrites_number = || match (edit.kind, &self.content, &edit.value) {
+            (Kind::Hset, Some(Content::Hash(hash)), Some(operand)) => fields(operand)
+                .any(|(field, _)| hash.get(&Bytes::new(field)).is_some_and(|held| number(held).is_some())),
+            _ => false,
+        };
+        // Even an `EXPIRE` counts, because it leaves the expired data in place for the next edit.
+        edit.kind.is_edit() && self.lifetime.is_some_and(|lifetime| lifetime.over_from_ns <= edit.start.0)
+            || matches!(edit.kind, Kind::Incr | Kind::Sadd | Kind::Hset | Kind::Hincr)
+                && (self.clone().apply(edit) == Some(Reply::WrongType) || overwrites_number())
+    }
+
     /// Applies an operation and returns the reply, or `None` if the operation applies only to registers.
     pub fn apply(&mut self, operation: &Operation) -> Option<Reply> {
         let existed = i64::from(self.content.is_some());

@@ -43,7 +43,7 @@ pub const THEMES: [&Theme; 24] = [
 ];
 
 /// Themes for code that no other world runs. They have their own draw, so adding one leaves the other drills unchanged.
-pub const CORNERS: [&Theme; 5] = [&RENEWALS, &LAPSES, &FULL_KEYS, &MERGERS, &LOST_LAYOUTS];
+pub const CORNERS: [&Theme; 6] = [&RENEWALS, &LAPSES, &FULL_KEYS, &MERGERS, &LOST_LAYOUTS, &RETRIES];
 
 /// Nodes lose what they have not synced, after others may have seen it.
 const POWER_CUTS: Theme = Theme {
@@ -328,4 +328,14 @@ const LOST_LAYOUTS: Theme = Theme {
     first: &[Split, Move, Leave, Resize],
     second: &[LostLayouts],
     handicaps: &[SlowTransfers, Sweeps],
+};
+
+/// A client retries while its first attempt is still running, and other clients write in between.
+const RETRIES: Theme = Theme {
+    nodes: &[3, 3, 4],
+    beat: (256, 700),
+    workloads: &[Impatient],
+    first: &[Split, Split, Pause, LostReplies],
+    second: &[Rest, Rest, MissedWrites, LateFrames],
+    handicaps: &[Jitter, RareExchange],
 };

@@ -21,6 +21,8 @@ pub enum Workload {
     Plain,
     /// Plain writes to a few keys.
     Overwrites,
+    /// Clients retry their writes to a few keys long before the nodes time out.
+    Impatient,
     /// Few keys are written twice, so a lost write stays lost.
     Cold,
     /// Keys are written at first and only deleted later, so a resurrected value stays.
@@ -44,6 +46,7 @@ impl Workload {
             Self::Sessions => (&["get = 6, update = 3, recreate = 1"], 2, 31),
             Self::Plain => (&["get = 1, put = 1", "get = 3, put = 4, delete = 1"], 64, 255),
             Self::Overwrites => (&["get = 1, put = 2"], 2, 15),
+            Self::Impatient => (&["get = 2, put = 2, add = 1, delete = 1", "shared = 1"], 4, 15),
             Self::Cold => (&["add = 2, get = 1", "put = 2, get = 1"], 256, 1_023),
             Self::Deletes => (&["delete = 3, get = 1"], 32, 127),
             Self::Types => (&["incr = 1", "sadd = 3, srem = 2", "clash = 1"], 2, 15),
@@ -53,7 +56,8 @@ impl Workload {
             Self::Scripts => return scripts::draw(draft, stage),
         };
         let (mix, keys) = (pick(draws, mixes), log(draws, fewest, most));
-        let mut habits = format!("keys = {keys}\nretry = {}", pick(draws, &[0, 3]));
+        let (retry, timeout) = if self == Self::Impatient { (3, 60) } else { (pick(draws, &[0, 3]), 500) };
+        let mut habits = format!("keys = {keys}\nretry = {retry}");
         if self == Self::Sessions {
             habits.push_str("\nsessions = true\nr = 1\nw = 1");
             draft.suggest("expect.holds = ['read-your-writes', 'monotonic-reads']");
@@ -75,7 +79,7 @@ impl Workload {
                  start = '{start}ms'
                  stop = '{stop}ms'
                  think = {{ min = '0ms', max = '{think}ms' }}
-                 timeout = '500ms'
+                 timeout = '{timeout}ms'
                  value_bytes = {{ min = 8, max = {bytes} }}
                  mix = {{ {mix} }}"
             );

@@ -225,3 +225,48 @@ pub fn relayed_stragglers(draws: &mut Stream) -> TrialSetup {
         ),
     }
 }
+
+/// In the default mode, commands take effect although their coordinator has missed writes and briefly hears nothing.
+/// All faults strike the same node, and no hiccup lasts long enough for a removal to give up on the other replicas.
+pub fn stale_coordinator(draws: &mut Stream) -> TrialSetup {
+    let (nodes, node) = (3 + draws.below(4), format!("'n{}'", 1 + draws.below(3)));
+    let (mut at, mut faults) = (4_000, String::new());
+    while at < 10_000 {
+        let outages = [
+            ("stop", format!("node = {node}")),
+            ("crash", format!("node = {node}, on = 'now', lose = 'unsynced'")),
+            ("loss", format!("to = [{node}], only = ['store'], share = '100%'")),
+        ];
+        let hiccups = [
+            ("partition", format!("groups = [[{node}]]")),
+            ("clog", format!("to = [{node}]")),
+            ("pause", format!("node = {node}")),
+            ("delay", format!("to = [{node}], by = {{ min = '150ms', max = '150ms' }}")),
+        ];
+        let (outage, hiccup) = (log(draws, 200, 2_000), 100 + draws.below(150));
+        for (kinds, start, span) in [(&outages[..], at, outage), (&hiccups[..], at + outage, hiccup)] {
+            let (kind, rest) = &kinds[draws.below(kinds.len() as u64) as usize];
+            faults += &format!("{kind} = {{ at = '{start}ms', for = '{span}ms', {rest} }}\n");
+        }
+        at += outage + 1_000;
+    }
+    let change = if nodes > 3 { pick(draws, &["", "", "restart", "leave"]) } else { "" };
+    if !change.is_empty() {
+        faults += &format!("{change} = {{ at = '{}ms', node = 'n{nodes}' }}", 4_000 + draws.below(5_000));
+    }
+    let founders = nodes - u64::from(change == "restart");
+    let pace = pick(draws, &["", ", gossip_every = '100ms', suspect_after = '1s', sweep_every = '500ms'"]);
+    TrialSetup {
+        nodes,
+        seconds: 13,
+        settings: format!(
+            "cluster = {{ consistency = 'available', founders = {founders}{pace} }}
+             clocks.offset = '1ms'
+             expect.sloppy_sequence = true"
+        ),
+        clients: vec![
+            "count = 60\nkeys = 4\nthink = { min = '10ms', max = '300ms' }\nmix = { own = 1 }".into(),
+        ],
+        faults,
+    }
+}
