@@ -124,7 +124,8 @@ pub struct SweepProgress {
     /// The series to which the node assigns its new writes. All operations that the node started in earlier series have
     /// completed.
     pub numbered: u32,
-    /// The newest series that all nodes had reached in `numbered` at a point when this node held no hints.
+    /// The newest series that all nodes have reached in `numbered`, once this node has delivered the hints that it held
+    /// at that point and has synced its log.
     pub delivered: u32,
     /// The newest series that all nodes had reached in `delivered` before this node verified its data against every
     /// other replica.

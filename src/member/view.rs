@@ -7,17 +7,18 @@
 //! long time to cover the last few members, so a node explicitly requests the descriptions of any layout members it has
 //! not yet heard of.
 
+mod outgoing;
+
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::MEMBERS_MAX;
-use crate::base::rng::Stream;
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::member::belief::Belief;
 use crate::member::detector::{Charges, ONE_CONVICTS, Sign};
-use crate::member::gossip::{Accusation, Card, Gossip, GossipLimits, News, Standing, WANTED_MAX};
+use crate::member::gossip::{Accusation, Card, Gossip, GossipLimits, News, Standing};
 use crate::member::health::{Health, Symptoms};
 use crate::member::keepers::{Keepers, published};
 use crate::member::neighbours::{Ring, WATCHED};
@@ -25,14 +26,8 @@ use crate::member::roster::{Peer, PeerIndex, Roster};
 use crate::member::rumour::{Rumours, doublings};
 use crate::ring::layout::{Layout, LayoutId};
 
-/// The largest cluster size at which every message describes the whole cluster.
-const SMALL: usize = 24;
 /// The largest cluster whose members a newcomer requests in one go. Beyond that, many newcomers would cause a burst.
 const CATCH_UP_MAX: usize = 256;
-/// The number of randomly chosen members in each message when the cluster is too large to describe in full.
-const SAMPLE: usize = 8;
-/// The average number of nodes that contact a silent member per round.
-const SILENT_CONTACTS: usize = 8;
 /// The bit length of the largest cluster size at which heartbeats arrive in one hop. In larger clusters, the failure
 /// detector waits longer.
 const NEAR_DOUBLINGS: u32 = 4;
@@ -135,7 +130,7 @@ impl ClusterView {
         let mut ring = Ring::default();
         ring.insert(me.node);
         ClusterView {
-            me: News { card: me, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() },
+            me: lifeless(me),
             members: Roster::default(),
             unheard: SortedSet::new(),
             deck: Vec::new(),
@@ -192,7 +187,7 @@ impl ClusterView {
     /// Checks the view's invariants. The simulator calls this after every step, so each call checks only a few members,
     /// and the selection changes every round.
     pub fn invariants(&self) -> Result<(), Broken> {
-        let (me, count) = (self.me.card.node, self.members.len() + 1);
+        let (me, count) = (self.me.card.node, self.count());
         holds(self.members.index_of(me).is_none(), "a node does not list itself among the other members")?;
         holds(count <= MEMBERS_MAX + 1, "the number of members is within the limit")?;
         let listed = (self.deck.len() + 1, self.ring.len());
@@ -482,150 +477,11 @@ impl ClusterView {
             && layout.member(self.me.card.node).is_none()
     }
 
-    /// Returns a random sample of the unknown members.
-    fn wanted(&self, rng: &mut Stream) -> Vec<NodeId> {
-        let count = self.unheard.len();
-        let max = self.limits.gossip_wanted;
-        let first = if count > max { rng.below(count as u64) as usize } else { 0 };
-        self.unheard.iter().cycle().skip(first).take(count.min(max)).copied().collect()
-    }
-
-    /// Builds a message that describes this node, the members that the recipient asked about, members with news, and
-    /// some random members. The message also includes this node's accusations against any of those members.
-    pub fn tell(&mut self, rng: &mut Stream, audience: Audience, layout: LayoutId) -> Gossip {
-        let (asker, wanted) = match audience {
-            Audience::Asker(node, wanted) => (self.members.index_of(node), wanted),
-            Audience::Neighbour | Audience::Anybody => (None, &[][..]),
-        };
-        let asked = wanted.iter().take(WANTED_MAX).filter_map(|&node| self.members.index_of(node));
-        let news = self.rumours.take(self.limits.gossip_news.div_ceil(2), self.count());
-        let near = if audience == Audience::Neighbour { &self.watched[..] } else { &[] };
-        let near = near.iter().filter_map(|&node| self.members.index_of(node));
-        let (len, sampled) = (self.members.len(), if self.members.len() <= SMALL { SMALL } else { SAMPLE });
-        let first = if len > 0 { rng.below(len as u64) as usize } else { 0 };
-        let mut told: Vec<PeerIndex> = Vec::new();
-        for index in asked.chain(news).chain(near).chain(self.members.around(first).take(sampled)) {
-            if !told.contains(&index) {
-                told.push(index);
-            }
-        }
-        let mut gossip = Gossip {
-            sender: self.me.clone(),
-            others: Vec::with_capacity(told.len() + 1),
-            accusations: Vec::new(),
-            layout,
-            wants_reply: audience == Audience::Anybody,
-            wanted: if audience == Audience::Anybody { self.wanted(rng) } else { Vec::new() },
-        };
-        gossip.others.extend(asker.map(|index| self.members[index].news()));
-        for index in told.into_iter().filter(|&index| asker != Some(index)) {
-            let member = &self.members[index];
-            // The asker needs the address of a silent member in order to recognise that member's replacement.
-            let is_asked = !self.usable(member.card.node) && wanted.contains(&member.card.node);
-            if is_asked && gossip.others.len() < self.limits.gossip_news {
-                gossip.others.push(lifeless(member.card.clone()));
-            }
-            self.tell_of(member, &mut gossip);
-        }
-        gossip
-    }
-
-    /// Returns whether an outgoing message has reached one of its limits and may therefore omit some news.
-    pub fn is_full(&self, gossip: &Gossip) -> bool {
-        let GossipLimits { gossip_news, gossip_accusations, .. } = self.limits;
-        gossip.others.len() >= gossip_news || gossip.accusations.len() >= gossip_accusations
-    }
-
-    /// Builds a message that tells `node` about a later incarnation of itself. The message describes no other members.
-    pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
-        Some(Gossip {
-            others: [self.members.get(node)?.news()].into(),
-            ..Gossip::of(self.me.clone(), layout)
-        })
-    }
-
-    fn tell_of(&self, member: &Peer, gossip: &mut Gossip) {
-        let node = member.card.node;
-        // The member may have returned during the pause, and a node that has just started could not tell. Its last
-        // heartbeat is omitted too, because it would pass for a sign of life without the accusation.
-        if self.is_resuming && self.vouched(node).is_some() {
-            return;
-        }
-        if let Some((generation, heartbeat)) = self.vouched(node)
-            && gossip.accusations.len() < self.limits.gossip_accusations
-        {
-            gossip.accusations.push(Accusation { accused: node, generation, heartbeat });
-        }
-        // A silent member is omitted, because any recipient that missed its last heartbeat would mistake that heartbeat
-        // for a sign of life. Suspicion is enough: an isolated node accuses late and cannot convict a member alone.
-        if self.usable(node) && gossip.others.len() < self.limits.gossip_news {
-            gossip.others.push(member.news());
-        }
-    }
-
     /// Returns a member's last sign of life if this node accuses the member. A node makes an accusation if it has
     /// observed the silence first-hand or if enough other nodes have made the same accusation.
     fn vouched(&self, node: NodeId) -> Option<Sign> {
         let charges = self.charges.get(&node)?;
         if charges.has(self.me.card.node) || self.is_down(node) { charges.last() } else { None }
-    }
-
-    /// Chooses the members to contact in this round: `count` random members, and occasionally a silent member. Across
-    /// the whole cluster, each silent member is contacted only a few times per round. Without this limit, a member
-    /// whose replies are lost would receive messages from every other member in every round.
-    pub fn targets(
-        &mut self,
-        rng: &mut Stream,
-        count: usize,
-        is_in_layout: impl Fn(NodeId) -> bool,
-    ) -> Vec<NodeId> {
-        let mut targets = Vec::with_capacity(count + 1);
-        let mut at = 0;
-        while at < self.deck.len() && targets.len() < count {
-            let other = at + rng.below((self.deck.len() - at) as u64) as usize;
-            self.deck.swap(at, other);
-            let node = self.members[self.deck[at]].card.node;
-            targets.extend(Some(node).filter(|&node| self.usable(node)));
-            at += 1;
-        }
-        for &node in &self.watched {
-            let is_due = self.members.get(node).is_some_and(|it| it.beats_slowly || self.is_fading(it));
-            if is_due && self.usable(node) && !targets.contains(&node) {
-                targets.push(node);
-            }
-        }
-        let silent: Vec<NodeId> = self.silent().collect();
-        let (contacts, members) = (silent.len() * SILENT_CONTACTS, self.members.len());
-        if !silent.is_empty() && (contacts >= members || rng.below(members as u64) < contacts as u64) {
-            targets.extend(rng.pick(&silent));
-        }
-        // There may be many former members, and they must not delay the healing of a partition.
-        if silent.len() > SILENT_CONTACTS {
-            let listed: Vec<NodeId> = silent.iter().copied().filter(|&node| is_in_layout(node)).collect();
-            if listed.len() < silent.len() / 2 {
-                targets.extend(rng.pick(&listed));
-            }
-        }
-        targets
-    }
-
-    /// Returns whether the next round would suspect a member of a small cluster. All contacts in such a cluster are
-    /// random, so two nodes may miss each other for several rounds while no third node can relay their heartbeats.
-    fn is_fading(&self, member: &Peer) -> bool {
-        self.members.len() <= WATCHED
-            && (self.last_beat + self.every).since(member.advanced) > self.patience()
-    }
-
-    /// Returns this node's next `count` watchers in round-robin order, or an empty list if all members watch each
-    /// other.
-    pub fn watchers(&self, count: usize) -> Vec<NodeId> {
-        if self.members.len() <= WATCHED {
-            return Vec::new();
-        }
-        let up: Vec<NodeId> = self.watched.iter().copied().filter(|&node| self.usable(node)).collect();
-        let first = (self.me.heartbeat as usize).wrapping_mul(count);
-        let turns = first..first + count.min(up.len());
-        turns.map(|turn| up[turn % up.len()]).collect()
     }
 
     /// Merges a message from `from` and returns what changed.

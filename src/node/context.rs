@@ -119,7 +119,7 @@ pub struct Context<'a> {
     pub out: &'a mut Outbox,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
     pub fn me(&self) -> NodeId {
         self.identity.node
     }
@@ -134,6 +134,16 @@ impl Context<'_> {
     /// replica of every key.
     pub fn is_replica(&self, key: &[u8]) -> bool {
         self.placement.is_none_or(|placement| placement.owns(self.me(), slot_of(key)))
+    }
+
+    /// Returns whether a layout change is giving `slot` to `node`.
+    pub fn gains(&self, node: NodeId, slot: Slot) -> bool {
+        self.placement.is_some_and(|placement| placement.gains(node, slot))
+    }
+
+    /// Returns the placement, unless the cluster is forming or its layout is changing.
+    pub fn settled_placement(&self) -> Option<&'a Placement> {
+        self.placement.filter(|placement| !placement.history().is_changing())
     }
 
     /// Returns whether the key is a register.
@@ -160,7 +170,17 @@ impl Context<'_> {
     /// node waits for it.
     pub fn may_respond(&self, node: NodeId) -> bool {
         let is_stopping = || self.responses.is_stopping(node, self.view.generation(node));
-        self.responds(node) || self.usable(node) && !self.is_overdue(node) && !is_stopping()
+        self.responds(node) || self.is_prompt(node) && !is_stopping()
+    }
+
+    /// Returns whether `node` is usable and not overdue.
+    pub fn is_prompt(&self, node: NodeId) -> bool {
+        self.usable(node) && !self.is_overdue(node)
+    }
+
+    /// Returns whether `node` [may respond](Context::may_respond), and is likely to do so before a request times out.
+    pub fn may_respond_in_time(&self, node: NodeId) -> bool {
+        self.may_respond(node) && !self.is_overdue(node)
     }
 
     /// Returns whether `node` went silent and has not responded since, or was last seen at this node's own address, as

@@ -30,7 +30,7 @@ pub struct Due {
 /// Finds the readable keys and hints that have to be prepared for a cluster with the given strong prefixes.
 pub fn survey(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<Due, ReadError> {
     let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
-    replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |_, engine_key, value| {
+    replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |engine_key, value| {
         if let Some((_, key)) = keyspace::parse_data_key(engine_key)
             && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
         {

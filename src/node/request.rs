@@ -288,6 +288,11 @@ impl Rejection {
     pub(super) fn unavailable(short: Shortfall) -> Rejection {
         Rejection::Unavailable { knob: short.knob, usable: short.have, needed: short.needed }
     }
+
+    /// Returns the rejection for a request that has received too few answers in time.
+    pub(super) fn timeout(short: Shortfall) -> Rejection {
+        Rejection::Timeout { knob: short.knob, answers: short.have, needed: short.needed }
+    }
 }
 
 impl From<EditError> for Rejection {

@@ -57,6 +57,11 @@ impl Level {
             Level::Count(asked) => Ok(asked),
         }
     }
+
+    /// Returns whether this level is known to need more than half of `n` replicas.
+    pub fn is_majority(self, n: u8) -> bool {
+        self.needed(n).is_ok_and(|needed| needed > n / 2)
+    }
 }
 
 impl fmt::Display for Level {

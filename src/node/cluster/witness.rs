@@ -100,7 +100,7 @@ impl Witness {
         let blind_start = runs.starts.is_empty().then_some(start);
         runs.begin(identity, store.appended());
         let ((from, to), mut marks) = (keyspace::marks_range(), SortedMap::new());
-        let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, value| {
+        let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, value| {
             marks.extend(keyspace::decode_value::<(NodeId, Mark)>(value).ok());
             true
         });

@@ -92,7 +92,7 @@ pub fn must_stand_in(
         matches!(command, Command::Put { context: None, expiry: Expiry::Never | Expiry::At(_), .. });
     let is_out = |node| is_absent(node) || is_blind && tried.contains(node);
     // Replicas that turn out to be reachable would acknowledge a write without effect, and even count towards PW.
-    let is_hopeful = |&node: &NodeId| ctx.may_respond(node) && !ctx.is_overdue(node);
+    let is_hopeful = |&node: &NodeId| ctx.may_respond_in_time(node);
     let needs_replica = consistency.pw != Level::Count(0)
         || consistency.zones > 0
         || matches!(consistency.dw, Durability::Replicas(level) if level != Level::Count(0));
@@ -136,7 +136,7 @@ pub fn hand_back(
     let abstains =
         ctx.is_strong(key) && (is_ailing || !votes::may_vote(route.slot, route.placement, replica, ctx));
     let (replicas, demands) = (route.replicas(), all_write_demands(route, consistency)?);
-    let is_prompt = |node| ctx.usable(node) && !ctx.is_overdue(node) && !(abstains && node == ctx.me());
+    let is_prompt = |node| ctx.is_prompt(node) && !(abstains && node == ctx.me());
     let Some(mut short) = shortfall(&demands, |_| replicas.mask(is_prompt)) else { return Ok(()) };
     let absent: PerReplica<NodeId> =
         replicas.nodes().iter().copied().filter(|&node| !is_prompt(node)).collect();
@@ -152,7 +152,7 @@ pub fn hand_back(
 
 /// Returns whether the other replicas that respond promptly could complete a write without this node.
 pub fn others_suffice(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
-    let prompt = route.replicas().mask(|node| node != ctx.me() && ctx.usable(node) && !ctx.is_overdue(node));
+    let prompt = route.replicas().mask(|node| node != ctx.me() && ctx.is_prompt(node));
     all_write_demands(route, consistency).is_ok_and(|demands| shortfall(&demands, |_| prompt).is_none())
 }
 

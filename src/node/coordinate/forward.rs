@@ -105,7 +105,7 @@ impl Way {
     /// Returns the prompt replicas that have not handed the request back.
     fn untried(&self, key: &[u8], ctx: &Context) -> impl Iterator<Item = NodeId> {
         let replicas = ctx.placement.map(|it| it.replicas(slot_of(key))).unwrap_or_default().iter().copied();
-        replicas.filter(|&node| !self.tried.contains(&node) && ctx.usable(node) && !ctx.is_overdue(node))
+        replicas.filter(|&node| !self.tried.contains(&node) && ctx.is_prompt(node))
     }
 
     fn insist_if_needed(&mut self, key: &[u8], ctx: &Context) {
@@ -314,12 +314,8 @@ impl Forwards {
         self.open.get(&op).map(|forward| Errand::Forward(forward.asker))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 }
 

@@ -146,12 +146,8 @@ impl Listings {
         open.map(|(op, listing)| (op, Asker::Client(listing.tag), Outcome::Rejected(Rejection::Stopping)))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 }
 
@@ -167,9 +163,7 @@ impl OpenListing {
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let short = runs(placement, self.range.from.0, self.range.to)
             .find_map(|slot| lacks_majority(placement, slot, |node| self.pages.contains_key(&node), ctx));
-        short.map_or(Ok(()), |Shortfall { knob, have, needed }| {
-            Err(Rejection::Timeout { knob, answers: have, needed })
-        })
+        short.map_or(Ok(()), |short| Err(Rejection::timeout(short)))
     }
 
     /// Returns whether a replica that should have a key has left it out of its page. The replica may merely be behind,

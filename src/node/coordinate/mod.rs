@@ -271,7 +271,7 @@ impl Coordinator {
     /// Returns whether `node` is a new replica of the key that the read or write `op` is about.
     pub fn is_new_replica(&self, node: NodeId, op: OpId, ctx: &Context) -> bool {
         let slot = self.writes.slot_of(op).or_else(|| self.reads.slot_of(op));
-        slot.zip(ctx.placement).is_some_and(|(slot, placement)| placement.gains(node, slot))
+        slot.is_some_and(|slot| ctx.gains(node, slot))
     }
 
     /// Handles the data or hints that a node returned for a read or write.
@@ -375,9 +375,8 @@ fn of_registers(asked: &Consistency) -> Consistency {
 /// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
 /// time. A client that waits for less than a majority, or that names zones, prefers to save the hop.
 fn is_for_home(request: &Request, route: &Route, consistency: &Consistency) -> bool {
-    let n = route.placement.layout().n;
     matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts))
-        && consistency.w.needed(n).is_ok_and(|needed| needed > n / 2)
+        && consistency.w.is_majority(route.placement.layout().n)
 }
 
 /// Returns whether a replica that cannot coordinate a write should itself forward the write to another replica.

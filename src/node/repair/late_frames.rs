@@ -77,7 +77,7 @@ pub fn fetch_from_replicas(key: &Bytes, ctx: &mut Context) {
 fn is_outsider(node: NodeId, key: &[u8], ctx: &Context) -> bool {
     ctx.is_replica(key)
         && ctx.identity.loss().is_none()
-        && ctx.placement.is_some_and(|it| !it.history().is_changing() && !it.owns(node, slot_of(key)))
+        && ctx.settled_placement().is_some_and(|it| !it.owns(node, slot_of(key)))
 }
 
 fn has_unseen_write(news: &Siblings, held: &Clock) -> bool {

@@ -11,8 +11,9 @@
 //! The node detects the loss as follows. A disk gets a random *birth* number when it is first used, and the layout
 //! records the birth number of each member's disk. If a member reports a different birth number, it no longer has the
 //! disk on which it stored its earlier writes. If a node learns that it has had another life ([`View::other_life`]), it
-//! is running on an old copy of its disk. Once all the data has arrived and is durable, the node records in its
-//! identity file that the rebuild is complete.
+//! is running on an old copy of its disk. The [witnesses](crate::node::cluster::witness) expose a copy that was taken
+//! during the latest life. Once all the data has arrived and is durable, the node records in its identity file that the
+//! rebuild is complete.
 //!
 //! Waiting for every other replica has a cost: while a replica is down, this node cannot complete the slots that it
 //! shares with that replica. Two replicas are then unavailable for reads of those slots, rather than one. However, if
@@ -25,11 +26,9 @@
 //! write. A replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes
 //! that do not have this layout, so a write cannot miss the transfer by reaching only the old replicas.
 //!
-//! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
-//! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
-//! wait for data that other replicas cannot send because their own disks are corrupt or lost, and it waits only an hour
-//! for their read errors to pass. Its floor leaves out such slots until the next sweep, unless another source's floor
-//! covers them.
+//! Limitations: the node does not wait for data that other replicas cannot send because their own disks are corrupt or
+//! lost, and it waits only an hour for their read errors to pass. Its floor leaves out such slots until the next sweep,
+//! unless another source's floor covers them.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
 

@@ -80,7 +80,7 @@ fn record(store: &mut Store) {
 
 fn may_have_promises(store: &mut Store, disk: &mut dyn Disk) -> bool {
     let ((from, to), mut found) = (keyspace::promises_range(), false);
-    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _, _| {
+    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, _| {
         found = true;
         false
     });
@@ -133,7 +133,7 @@ fn scan(
         if next.is_some() || from >= &end[..] {
             continue;
         }
-        store.scan_with(OnDamage::Fail, from.max(&start), &end, disk, |_, engine_key, value| {
+        store.scan_with(OnDamage::Fail, from.max(&start), &end, disk, |engine_key, value| {
             if done >= max {
                 next = Some(engine_key.to_vec());
                 return false;

@@ -49,7 +49,7 @@ impl SurplusRemoval {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> bool {
-        let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
+        let Some(placement) = ctx.settled_placement() else {
             self.began = None;
             return false;
         };

@@ -290,20 +290,22 @@ fn parts(suspect: &Suspect) -> Vec<Part> {
     suspect.ranges.iter().filter_map(|range| keyspace::part(&range.first, &range.last)).collect()
 }
 
+/// Returns the slots in `parts` that `me` replicates.
+fn affected(parts: &[Part], me: NodeId, placement: &Placement) -> impl Iterator<Item = Slot> {
+    parts.iter().flat_map(Part::slots).filter(move |&slot| placement.owns(me, slot))
+}
+
 /// Returns whether each slot that the damage affects has another replica.
 pub fn has_sources(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool {
-    let parts = parts(suspect);
-    let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
-    slots.all(|slot| sources(slot, me, placement).next().is_some())
+    affected(&parts(suspect), me, placement).all(|slot| sources(slot, me, placement).next().is_some())
 }
 
 /// Returns whether the only other replicas of an affected slot have just gained that slot. Such replicas get their data
 /// from this node, so their replies must not replace a block that may become readable again.
 fn relies_on_newcomers(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool {
-    let parts = parts(suspect);
-    let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
     placement.history().is_changing()
-        && slots.any(|slot| sources(slot, me, placement).all(|node| placement.gains(node, slot)))
+        && affected(&parts(suspect), me, placement)
+            .any(|slot| sources(slot, me, placement).all(|node| placement.gains(node, slot)))
 }
 
 impl TableRepairTask {
@@ -312,7 +314,7 @@ impl TableRepairTask {
     fn begin(suspect: Suspect, placement: &Placement, ctx: &mut Context) -> Option<TableRepairTask> {
         let me = ctx.me();
         let parts = has_sources(&suspect, me, placement).then(|| parts(&suspect))?;
-        let slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
+        let slots = affected(&parts, me, placement);
         let replicas: SortedSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
         Some(TableRepairTask {
@@ -376,9 +378,9 @@ impl TableRepairTask {
     /// Returns whether every other replica of some affected slot has reported damage in that slot.
     fn may_hold_last_copy(&self, ctx: &Context) -> bool {
         let Some(placement) = ctx.placement.filter(|_| self.refetch.is_shared()) else { return false };
-        let (me, parts) = (ctx.me(), parts(&self.suspect));
-        let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
-        slots.any(|slot| sources(slot, me, placement).all(|node| self.refetch.is_damaged(node, slot)))
+        let me = ctx.me();
+        affected(&parts(&self.suspect), me, placement)
+            .any(|slot| sources(slot, me, placement).all(|node| self.refetch.is_damaged(node, slot)))
     }
 
     /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's

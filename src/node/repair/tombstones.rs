@@ -218,7 +218,7 @@ impl Sweep {
         }
         self.note_wait(ctx);
         self.leavers.round(&mut replica.store, ctx);
-        let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
+        let Some(placement) = ctx.settled_placement() else {
             return;
         };
         let least = self.least(placement, ctx);
@@ -317,7 +317,7 @@ impl Sweep {
         replica: &Replica,
         ctx: &mut Context,
     ) {
-        let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
+        let Some(placement) = ctx.settled_placement() else {
             return;
         };
         let is_due = series > self.progress.compared && series == self.progress.delivered;
@@ -360,7 +360,7 @@ impl Sweep {
 
     /// The removal pauses during a layout change.
     fn can_remove(&self, ctx: &Context) -> bool {
-        self.next.is_some() && ctx.placement.is_some_and(|placement| !placement.history().is_changing())
+        self.next.is_some() && ctx.settled_placement().is_some()
     }
 
     /// Processes the next batch of tombstones and long clocks.

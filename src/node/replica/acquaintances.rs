@@ -18,7 +18,7 @@ use crate::storage::OnDamage;
 pub fn load(store: &mut Store, is_member: impl Fn(NodeId) -> bool, disk: &mut dyn Disk) -> Vec<Card> {
     let (from, to) = keyspace::members_range();
     let (mut known, mut gone) = (Vec::new(), Vec::new());
-    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
+    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |engine_key, value| {
         match keyspace::decode_value::<Card>(value) {
             Ok(card) if card.is_valid() && is_member(card.node) => known.push(card),
             _ => gone.push(engine_key.to_vec()),

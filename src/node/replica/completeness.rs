@@ -153,7 +153,7 @@ impl Completeness {
 
     /// Returns whether a slot's data is complete on this node.
     pub fn is_complete(&self, slot: Slot, ctx: &Context) -> bool {
-        let is_gained = ctx.placement.is_some_and(|placement| placement.gains(ctx.me(), slot));
+        let is_gained = ctx.gains(ctx.me(), slot);
         self.is_readable(slot, ctx.identity) && (!is_gained || self.received.contains(slot))
     }
 

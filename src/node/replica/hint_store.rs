@@ -35,7 +35,7 @@ pub struct Saved {
 /// Indexes the readable hints, skipping any that are already indexed.
 pub fn index(hints: &mut HintIndex, store: &mut Store, disk: &mut dyn Disk) -> Result<(), ReadError> {
     let (from, to) = keyspace::hint_range();
-    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && !hints.has(target, key)
         {
@@ -59,7 +59,7 @@ pub fn each(
     mut each: impl FnMut(NodeId, &[u8], Option<Clock>),
 ) -> Result<(), ReadError> {
     let (from, to) = keyspace::hint_range();
-    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
             each(target, key, clock(value));
         }
@@ -74,7 +74,7 @@ pub fn select(
     is_meant: impl Fn(&[u8], &Siblings) -> bool,
 ) -> Result<Vec<(NodeId, Bytes)>, ReadError> {
     let ((from, to), mut found) = (keyspace::hint_range(), Vec::new());
-    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && keyspace::decode_value(value).is_ok_and(|hint: StoredHint| is_meant(key, &hint.siblings))
         {

@@ -121,7 +121,7 @@ impl Replica {
         match merged {
             Ok(Merged { position, changed, beside, .. }) if op != NO_REPLY => {
                 ctx.out.facts.extend((!changed).then_some(Fact::DataKnown));
-                let is_complete = ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx);
+                let is_complete = self.is_complete_for(key, ctx);
                 if early && is_complete && !beside.as_ref().is_some_and(|held| self.withholds(key, held)) {
                     ctx.send(from, Message::Stored { op, ack: Some(Ack::InMemory), beside: beside.clone() });
                 }
@@ -223,6 +223,11 @@ impl Replica {
         found
     }
 
+    /// Returns whether this node is a replica of `key` and has complete data for the key's slot.
+    pub fn is_complete_for(&self, key: &[u8], ctx: &Context) -> bool {
+        ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx)
+    }
+
     /// Returns whether the disk holds complete data for every slot that this node owns under the newest layout.
     pub fn is_whole(&self, ctx: &Context) -> bool {
         let (Some(placement), None) = (ctx.placement, ctx.identity.loss()) else { return false };
@@ -247,7 +252,7 @@ impl Replica {
         let merged = self.store.merge(key, news, self.numbering.life(), &mut missing, ctx.disk);
         // If this node has just gained the slot or no longer owns it, a missing write does not mean that the disk has
         // lost data.
-        if missing.is_some() && ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx) {
+        if missing.is_some() && self.is_complete_for(key, ctx) {
             self.numbering.note_missing(missing);
         }
         merged
@@ -296,6 +301,15 @@ impl Replica {
     /// Sends `reply` once the log is durable up to `position`.
     pub fn reply_when_durable(&mut self, position: Position, to: NodeId, reply: Message) {
         self.queue.push(position, to, reply);
+    }
+
+    /// Acknowledges this node's own operation `op` once the log is durable up to `position`.
+    pub fn acknowledge_own(&mut self, op: OpId, position: Position, ctx: &Context) {
+        self.reply_when_durable(
+            position,
+            ctx.me(),
+            Message::Stored { op, ack: Some(Ack::OnDisk), beside: None },
+        );
     }
 
     /// Returns whether `node` has reached its limit of queued replies, in which case the caller must refuse the

@@ -39,7 +39,7 @@ pub fn keys(
     disk: &mut dyn Disk,
 ) -> Result<Vec<Bytes>, ReadError> {
     let (from, to, mut keys) = (keyspace::place(&part.from), keyspace::place(&part.to), Vec::new());
-    store.scan_with(on_damage, &from, &to, disk, |_, engine_key, value| {
+    store.scan_with(on_damage, &from, &to, disk, |engine_key, value| {
         keys.extend(keyspace::parse_data_key(engine_key).map(|(_, key)| Bytes::new(key)));
         *budget = budget.saturating_sub(weight(value.len()));
         *budget > 0
@@ -107,7 +107,7 @@ fn fill(
     let (mut seen, mut bytes, mut jumps, mut is_damaged) = (0, 0, 0, false);
     while let Some(from) = start.take().filter(|from| *from < content.part.to) {
         let (from, mut passed) = (keyspace::place(&from), 0);
-        let scanned = store.scan_with(OnDamage::SkipBlocks, &from, &to, disk, |_, engine_key, value| {
+        let scanned = store.scan_with(OnDamage::SkipBlocks, &from, &to, disk, |engine_key, value| {
             let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
             if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries || jumps >= JUMPS_MAX {
                 content.next = Some((slot, Bytes::new(key)));

@@ -568,7 +568,8 @@ impl Store {
     ) -> Result<Option<Place>, ReadError> {
         let (from, to) = (keyspace::place(first), keyspace::slot_range(last).1);
         let (mut next, mut entries, mut left) = (first.0.0 + u16::from(!first.1.is_empty()), 0, None);
-        self.scan_with(OnDamage::SkipKeys, &from, &to, disk, |forest, engine_key, value| {
+        let forest = &mut self.forest;
+        self.engine.visit(&from, &to, OnDamage::SkipKeys, disk, &mut |engine_key, value| {
             let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
             if slot.0 < next && entries >= hard_max {
                 left = Some((slot, Bytes::new(key)));
@@ -644,9 +645,9 @@ impl Store {
         from: &[u8],
         to: &[u8],
         disk: &mut dyn Disk,
-        mut each: impl FnMut(&mut Forest, &[u8], &[u8]) -> bool,
+        mut each: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), ReadError> {
-        self.engine.visit(from, to, on_damage, disk, &mut |key, value| each(&mut self.forest, key, value))
+        self.engine.visit(from, to, on_damage, disk, &mut each)
     }
 }
 

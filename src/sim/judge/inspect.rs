@@ -306,7 +306,7 @@ impl Reader {
 
     /// Calls `each` with the engine key and the value of every entry, in key order.
     pub fn visit(&mut self, mut each: impl FnMut(&[u8], &[u8])) -> Result<(), ReadError> {
-        self.node.store().scan_with(OnDamage::Fail, &[], &[u8::MAX], &mut self.disk, |_, key, value| {
+        self.node.store().scan_with(OnDamage::Fail, &[], &[u8::MAX], &mut self.disk, |key, value| {
             each(key, value);
             true
         })

@@ -232,7 +232,7 @@ impl Reads {
                 ctx.ask_whether_change_ended(node);
                 ctx.fact(Fact::FetchLate);
                 // Or it is a new replica that cannot adopt the layout, and would keep a read of a missing key waiting.
-                let is_new = ctx.placement.is_some_and(|it| it.gains(node, slot_of(&read.key)));
+                let is_new = ctx.gains(node, slot_of(&read.key));
                 if read.consistency.sloppy && is_new && hints.is_empty() && !read.tally.expects(node) {
                     read.tally.silent(node);
                 }
@@ -389,12 +389,8 @@ impl Reads {
         open.map(|(op, read)| (op, read.asker, Outcome::Rejected(Rejection::Stopping)))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 
     /// Checks the invariants that hold between steps. Only the oldest read is checked: a leaked read soon becomes the
@@ -542,8 +538,7 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
     ctx.fact(Fact::OwnCopyRepaired);
     // If this node cannot store the result, other nodes have to satisfy the quorum.
     if let Ok(merged) = replica.merge(&read.key, &goal.siblings, ctx) {
-        let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
-        replica.reply_when_durable(merged.position, ctx.me(), reply);
+        replica.acknowledge_own(op, merged.position, ctx);
     } else {
         ctx.send(ctx.me(), Message::Stored { op, ack: None, beside: None });
     }

@@ -149,7 +149,7 @@ impl Read {
     /// coordinator still repairs its own copy, because each of its reads would otherwise take a second round trip.
     pub fn awaits_transfer(&self, node: NodeId, ctx: &Context) -> bool {
         node != ctx.me()
-            && ctx.placement.is_some_and(|placement| placement.gains(node, slot_of(&self.key)))
+            && ctx.gains(node, slot_of(&self.key))
             && self.answers.iter().any(|(from, answer)| *from == node && answer.is_empty())
     }
 
@@ -201,7 +201,7 @@ impl Read {
         let short = if self.goal.is_some() { self.tally.lacking(holds) } else { self.tally.shortfall() };
         let is_unknown = self.merged.as_ref().is_none_or(|merged| merged.is_empty());
         Outcome::Rejected(match short {
-            Some(short) => Rejection::Timeout { knob: short.knob, answers: short.have, needed: short.needed },
+            Some(short) => Rejection::timeout(short),
             // The stand-ins have no hints for the key, but this does not prove that the key does not exist.
             None if is_unknown && !self.tally.can_deny() => {
                 Rejection::Unavailable { knob: Knob::R, usable: 0, needed: 1 }

@@ -154,8 +154,7 @@ fn write_quorum(route: &Route, consistency: &Consistency, ctx: &Context) -> Opti
     let replicas = route.replicas();
     // A majority overlaps any larger quorum, and a replica that is rebuilding its disk stores writes but answers no
     // queries.
-    let n = route.placement.layout().n;
-    let is_majority = consistency.w.needed(n).is_ok_and(|needed| needed > n / 2);
+    let is_majority = consistency.w.is_majority(route.placement.layout().n);
     let need = replicas.need(if is_majority { Level::Quorum } else { consistency.w }).ok()?;
     let merged = replicas.mask(|node| node == ctx.me());
     Some(Quorum { replicas, demand: Demand { knob: Knob::W, need }, merged })
@@ -204,9 +203,7 @@ impl Question {
         match quorum.shortfall().filter(|_| !self.consistency.sloppy) {
             None => Learned::Latest(self.op),
             Some(short) if self.waits_for.is_empty() => Learned::TooLittle(Rejection::unavailable(short)),
-            Some(Shortfall { knob, have, needed }) => {
-                Learned::TooLittle(Rejection::Timeout { knob, answers: have, needed })
-            }
+            Some(short) => Learned::TooLittle(Rejection::timeout(short)),
         }
     }
 
@@ -370,15 +367,14 @@ impl Questions {
             Held::Digest(_) | Held::Refused => false,
         };
         question.is_complete &= is_merged;
-        question.copies += u8::from(is_merged && matches!(held, Held::Siblings(_)));
+        let is_copy = is_merged && matches!(held, Held::Siblings(_));
+        question.copies += u8::from(is_copy);
         if let Held::Siblings(held) = held
             && held.is_empty()
         {
             question.floor = question.floor.max(held.clock().floor());
         }
-        if let Some(quorum) =
-            question.quorum.as_mut().filter(|_| is_merged && matches!(held, Held::Siblings(_)))
-        {
+        if let Some(quorum) = question.quorum.as_mut().filter(|_| is_copy) {
             quorum.merged |= quorum.replicas.mask(|replica| replica == node);
         }
         if question.is_answered() { self.end(op, ctx) } else { None }

@@ -147,8 +147,7 @@ impl Writes {
         let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, replica, ctx);
         self.take_along(op, earlier, ops, ctx);
         self.groups.note(op, (request, consistency), bytes, ctx);
-        let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
-        replica.reply_when_durable(position, ctx.me(), reply);
+        replica.acknowledge_own(op, position, ctx);
         if counting(consistency).least == Ack::InMemory {
             self.on_stored(op, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
         }
@@ -228,9 +227,8 @@ impl Writes {
         consistency.timeout = deadline.since(ctx.now.mono);
         let slot = slot_of(&request.key);
         let placement = ctx.placement;
-        let can_coordinate = ctx.is_replica(&request.key)
-            && replica.completeness.is_complete(slot, ctx)
-            && !(is_parked && obstacle(replica).is_some());
+        let can_coordinate =
+            replica.is_complete_for(&request.key, ctx) && !(is_parked && obstacle(replica).is_some());
         let begun = match placement {
             None => Err(Rejection::Forming),
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
@@ -367,8 +365,7 @@ impl Writes {
             self.send_out(op, write, replica, ctx);
             if source == Source::Data {
                 // If this node is no longer a replica, the reply only releases a write that is being held back.
-                let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
-                replica.reply_when_durable(replica.store.appended(), ctx.me(), reply);
+                replica.acknowledge_own(op, replica.store.appended(), ctx);
             }
         }
     }
@@ -388,7 +385,7 @@ impl Writes {
             self.release(op, ctx);
         }
         let Some(write) = self.open.get_mut(&op) else { return ctx.fact(Fact::StoreLate) };
-        let is_gaining = || ctx.placement.is_some_and(|placement| placement.gains(node, write.slot));
+        let is_gaining = || ctx.gains(node, write.slot);
         match ack {
             // This may predate the node's transfer, and so omit the data that the write has to replace.
             Some(Ack::OnNewDisk) if write.has_moved && write.kind == WriteKind::Plain && !is_gaining() => {
@@ -574,8 +571,7 @@ impl Writes {
         self.send_out(again, write, replica, ctx);
         self.remember_as_stand_in(again, replica, ctx);
         if source == Source::Data {
-            let reply = Message::Stored { op: again, ack: Some(Ack::OnDisk), beside: None };
-            replica.reply_when_durable(position, ctx.me(), reply);
+            replica.acknowledge_own(again, position, ctx);
             if least == Ack::InMemory {
                 self.on_stored(again, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
             }

@@ -158,11 +158,10 @@ fn store(
 
 /// Returns the reason why this node cannot store more data at present, if there is one.
 pub fn obstacle(replica: &mut Replica) -> Option<StoreError> {
-    let engine = &mut replica.store.engine;
-    if engine.is_full() || engine.is_short_of_space() {
+    if replica.is_out_of_space() {
         Some(StoreError::Full)
     } else {
-        engine.is_behind().then_some(StoreError::Overloaded)
+        replica.store.engine.is_behind().then_some(StoreError::Overloaded)
     }
 }
 

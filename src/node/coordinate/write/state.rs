@@ -151,7 +151,7 @@ impl WriteOp {
         let hints = self.tally.hints();
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
         let is_delete = |version: &Version| version.dot == self.dot && version.value.is_none();
-        let is_hopeful = |node| node != ctx.me() && ctx.may_respond(node) && !ctx.is_overdue(node);
+        let is_hopeful = |node| node != ctx.me() && ctx.may_respond_in_time(node);
         self.kind == WriteKind::Plain
             && hints > 0
             && self.tally.acks().saturating_sub(hints) < self.tally.needed().min(majority)

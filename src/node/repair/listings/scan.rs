@@ -141,7 +141,7 @@ impl SlotScan {
             &from,
             &keyspace::slot_range(self.slot).1,
             disk,
-            |_, engine_key, value| {
+            |engine_key, value| {
                 let enough = if scanned.bytes < page.bytes { full + 1 } else { 1 };
                 if spans.iter().all(|span| self.leaves[&span.leaf].entries.len() >= enough) {
                     self.next = Some(engine_key.to_vec());
