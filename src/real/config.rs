@@ -315,7 +315,13 @@ fn peer(file: &File, overrides: &Overrides) -> Result<SocketAddr, Problem> {
 /// Returns the address that peers use to reach this node.
 fn address(file: &File, peer: SocketAddr) -> Result<Address, Problem> {
     match &file.advertise {
-        Some(field) => host(field),
+        Some(field) => {
+            let address = host(field)?;
+            match address.0.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
+                true => refuse(field, "a host name or an IP address that other nodes can connect to"),
+                false => Ok(address),
+            }
+        }
         None if peer.ip().is_unspecified() => Err(Problem {
             span: file.peer.as_ref().map(Spanned::span),
             message: format!("peers cannot connect to {peer}"),
@@ -556,6 +562,13 @@ mod tests {
             ("join = 'no'", "'no'", "auto, manual or spare"),
             ("redis.transactions = true", "true", "ordered, pipelined or refused"),
             ("seeds = ['a:1', 'b']", "'b'", "a host and a port, such as \"node1:7379\""),
+            ("seeds = ['a:1,b:1']", "'a:1,b:1'", "a host and a port, such as \"node1:7379\""),
+            ("seeds = ['tcp://a:1']", "'tcp://a:1'", "a host and a port, such as \"node1:7379\""),
+            (
+                "advertise = '0.0.0.0:1'",
+                "'0.0.0.0:1'",
+                "a host name or an IP address that other nodes can connect to",
+            ),
             ("seeds = ['a:0']", "'a:0'", "a host and a port, such as \"node1:7379\""),
             ("replication.n = 8", "8", "a whole number from 1 to 7"),
             ("replication.r = 'most'", "'most'", LEVELS),

@@ -102,6 +102,8 @@ fn pitfall_7_a_clock_stays_small_no_matter_how_often_replicas_crash() {
         let node = 1 + draws.below(3);
         let mut written = Vec::new();
         if draws.below(2) == 0 {
+            // Just after a peer's restart, the node may use its spare actor, whose write would wait for the slow disk.
+            table.advance(Duration::from_secs(5));
             table.slow_disks.insert(node);
             written.push(count(&mut table, node, Level::Quorum));
             table.slow_disks.remove(&node);

@@ -394,6 +394,7 @@ impl TableRepairTask {
         for (key, siblings) in content.entries {
             self.refetch.add(key, &siblings);
         }
+        ctx.out.facts.extend(self.refetch.is_too_large().then_some(Fact::DamageTooLarge));
         self.unread.pop();
         self.unread.extend(content.next.map(|from| Part { from, to }));
         self.unread.is_empty()

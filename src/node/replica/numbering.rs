@@ -355,21 +355,27 @@ impl Numbering {
     fn spare_actor(&mut self, known: &Clock, counting: &[Actor], certainty: Certainty) -> Option<Actor> {
         let spare = self.life.spare();
         let held = last_used(spare, known, counting);
-        let is_from_earlier_run = |actor| {
-            let last = last_dot(known, actor);
-            if !is_beyond_sweeps(known, actor) {
-                return last.counter <= self.run_base;
-            }
-            // The series beyond sweeps wrap around, so an earlier run may have used a higher one.
-            last.counter <= self.interim_base
-                || last.series() != Dot { actor, counter: self.interim_base }.series()
-        };
         let must_ask = match certainty {
             Certainty::Stored => true,
-            Certainty::Partial => held.is_some_and(is_from_earlier_run),
+            Certainty::Partial => held.is_some_and(|actor| self.is_from_earlier_run(known, actor)),
             Certainty::Asked | Certainty::Alone => false,
         };
         (!must_ask).then(|| held.unwrap_or_else(|| spare.for_key(self.epochs.next())))
+    }
+
+    /// Returns whether this run has already written to a key as its spare actor.
+    pub fn has_used_spare(&self, known: &Clock) -> bool {
+        last_used(self.life.spare(), known, &[]).is_some_and(|actor| !self.is_from_earlier_run(known, actor))
+    }
+
+    fn is_from_earlier_run(&self, known: &Clock, actor: Actor) -> bool {
+        let last = last_dot(known, actor);
+        if !is_beyond_sweeps(known, actor) {
+            return last.counter <= self.run_base;
+        }
+        // The series beyond sweeps wrap around, so an earlier run may have used a higher one.
+        last.counter <= self.interim_base
+            || last.series() != Dot { actor, counter: self.interim_base }.series()
     }
 
     /// Records that this node has every key that `node` had at some point in this run. `partners` are all the nodes

@@ -82,7 +82,8 @@ pub fn host(field: &Field) -> Result<Address, Problem> {
 pub fn is_host(text: &str) -> bool {
     let parts = text.rsplit_once(':');
     let port = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    text.len() <= NAME_MAX && port.is_some_and(|(host, port)| !host.is_empty() && port > 0)
+    let is_one_name = !text.contains([',', ' ', '/']);
+    text.len() <= NAME_MAX && is_one_name && port.is_some_and(|(host, port)| !host.is_empty() && port > 0)
 }
 
 /// Reads a node identifier as printed by `INFO`: `n` followed by a number, or 16 hexadecimal digits.

@@ -296,6 +296,8 @@ impl Owner {
         };
         if matches!(ask, cluster::Ask::Status) {
             reply["refused_by"] = self.links.refusals.reasons().into_iter().collect();
+            reply["cannot_connect"] =
+                self.links.refusals.failures(std::time::Instant::now()).into_iter().collect();
             reply["sync_wait_seconds"] = (self.counters.stall.length(now).as_millis() / 1000).into();
         }
         (Answer::Info(std::format!("{reply}")), input)

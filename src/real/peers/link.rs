@@ -39,6 +39,8 @@ use crate::real::tls::transport::Transport;
 const QUEUED_MAX: usize = 4;
 /// The timeout for a connection attempt and for the greeting that follows it.
 const CONNECT: Duration = Duration::from_secs(2);
+const NO_GREETING: &str = "the port is open but does not answer: check that it is a `peer` port, not a client port, \
+                           and that the node is not hung";
 /// The minimum and maximum backoff after a failed connection attempt. The backoff doubles with each consecutive
 /// failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -278,7 +280,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                 if is_refusal && in_a_row >= trust.proofs() {
                     results.note_refused(&address, error.to_string());
                 } else if failures >= FAILURES {
-                    results.forget(&address);
+                    results.note_failed(&address, error.to_string(), Instant::now());
                 }
                 // If the peer refuses every credential, only an operator can fix the problem, so a single warning is
                 // logged. Other failures cause a warning only if they persist, because a node that has just started may
@@ -321,7 +323,9 @@ async fn open(
     // If the greeting fails, the address may belong to another machine by now.
     *last = None;
     fail_after(&stream, patience)?;
-    Ok((stream.peer_addr()?, tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await??))
+    let connected = stream.peer_addr()?;
+    let greeted = tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await;
+    Ok((connected, greeted.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, NO_GREETING))??))
 }
 
 /// Writes `frames` and all subsequent frames until the connection closes. After the greeting, the peer never sends
@@ -508,6 +512,15 @@ mod tests {
         }
         links.forget(NodeId(3));
         assert!(links.nodes.is_empty() && links.links.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_port_that_does_not_answer_may_be_a_client_port() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let text = listener.local_addr().expect("the listener has an address").to_string();
+        let name = Name { text, resolver: names::system, left: None, known: None };
+        let error = open(&name, &mut None, &Trust::default(), 0, SILENCE).await.err();
+        assert_eq!(error.map(|error| error.to_string()).as_deref(), Some(NO_GREETING));
     }
 
     #[tokio::test]

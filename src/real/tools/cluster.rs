@@ -156,7 +156,7 @@ fn table(members: &[Value]) -> String {
 fn status(reply: &Value) -> String {
     let number = |name: &str| reply[name].as_u64().unwrap_or(0);
     let members = list(&reply["members"]);
-    let mut out = table(members) + &refusals(reply);
+    let mut out = table(members) + &refusals(reply) + &failed_connections(reply);
     if number("layout") == 0 {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
                 peer addresses\nof other nodes, that all nodes have the same `cluster` and `secret`, that they can \
@@ -220,6 +220,23 @@ fn status(reply: &Value) -> String {
 fn refusals(reply: &Value) -> String {
     let line = |(address, reason)| format!("WARNING: cannot connect to {address}: {}\n", text(reason));
     reply["refused_by"].as_object().into_iter().flatten().map(line).collect()
+}
+
+/// Describes the addresses that this node cannot connect to, if the table does not reveal the problem: those of nodes
+/// that are up, and the seeds of a node that has not found a cluster.
+fn failed_connections(reply: &Value) -> String {
+    let line = |(address, reason): (&String, &Value)| {
+        let failure = format!("cannot connect to {address}: {}", text(reason));
+        let members = list(&reply["members"]);
+        match members.iter().find(|it| it["address"] == *address && it["state"] == "up") {
+            Some(member) => Some(format!(
+                "{failure}\nif {} is running, check its `advertise` setting and the firewall\n",
+                text(&member["node"])
+            )),
+            None => (reply["layout"].as_u64().unwrap_or(0) == 0).then(|| failure + "\n"),
+        }
+    };
+    reply["cannot_connect"].as_object().into_iter().flatten().filter_map(line).collect()
 }
 
 fn hung_disk(reply: &Value) -> String {
@@ -556,6 +573,21 @@ fn plan(reply: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_status_names_a_node_that_is_up_at_an_address_that_does_not_work() {
+        let shown = |layout: u32, state: &str| {
+            let member = serde_json::json!({ "node": "n3", "address": "nod3:7379", "state": state });
+            let failures = serde_json::json!({ "nod3:7379": "no such host" });
+            let text = status(
+                &serde_json::json!({ "layout": layout, "members": [member], "cannot_connect": failures }),
+            );
+            ["cannot connect to nod3:7379: no such host", "if n3 is running"].map(|part| text.contains(part))
+        };
+        assert_eq!(shown(2, "up"), [true, true]);
+        assert_eq!(shown(2, "down"), [false, false]);
+        assert_eq!(shown(0, "down"), [true, false]);
+    }
 
     #[test]
     fn long_names_widen_their_columns() {

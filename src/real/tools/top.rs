@@ -44,6 +44,8 @@ struct Sample {
     cluster: Value,
     /// The `INFO` output of each member that responded, keyed by node ID.
     infos: BTreeMap<String, Info>,
+    /// Why each of the other members did not respond, keyed by node ID.
+    errors: BTreeMap<String, String>,
 }
 
 /// Displays the activity in the cluster that `node` belongs to.
@@ -94,13 +96,18 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
             };
             let (node, remote) = (String::from(node), known[0].at(clients));
             asked.spawn(async move {
-                let info = ask(&remote, &format!("INFO DEFAULT {node}")).await.ok()?;
-                Some((node, info))
+                let info = ask(&remote, &format!("INFO DEFAULT {node}")).await;
+                (node, info)
             });
         }
-        let infos = asked.join_all().await.into_iter().flatten();
-        let infos = infos.map(|(node, text)| (node, parse(&text))).collect();
-        Ok(Sample { at: Instant::now(), cluster, infos })
+        let (mut infos, mut errors) = (BTreeMap::new(), BTreeMap::new());
+        for (node, reply) in asked.join_all().await {
+            match reply {
+                Ok(text) => infos.extend([(node, parse(&text))]),
+                Err(error) => errors.extend([(node, error.to_string())]),
+            }
+        }
+        Ok(Sample { at: Instant::now(), cluster, infos, errors })
     })
 }
 
@@ -151,6 +158,7 @@ fn compare(before: &Sample, now: &Sample) -> Value {
             "moving": member["moving"],
         });
         let Some((node, info)) = member["node"].as_str().and_then(|node| now.infos.get_key_value(node)) else {
+            row["error"] = json!(member["node"].as_str().and_then(|node| now.errors.get(node)));
             return row;
         };
         // A restart resets the counters to zero, so pre-restart values are not subtracted.
@@ -183,7 +191,8 @@ fn compare(before: &Sample, now: &Sample) -> Value {
 }
 
 fn text(report: &Value) -> String {
-    let sum = |name: &str| members(report).filter_map(|row| row[name].as_f64()).sum::<f64>();
+    let sum =
+        |name: &str| members(report).filter_map(|row| row[name].as_f64()).fold(0.0, |sum, rate| sum + rate);
     let ms = |value: &Value| value.as_f64().map_or_else(|| "-".into(), |ms| format!("{ms:.2}"));
     let mut out =
         format!("{} requests per second, {} failed", sum("requests_per_second"), sum("failures_per_second"));
@@ -213,6 +222,13 @@ fn text(report: &Value) -> String {
         ];
         out += &format!("{}  {}\n", line(word("node"), word("clients"), word("state"), cells), repair(row));
     }
+    let mut errors =
+        members(report).filter(|row| row["state"] == "up").filter_map(|row| row["error"].as_str());
+    if let Some(first) = errors.next() {
+        let count = 1 + errors.count();
+        out +=
+            &format!("\nThe totals leave out {count} of the nodes that are up. The first error:\n{first}\n");
+    }
     out
 }
 
@@ -238,6 +254,14 @@ fn repair(row: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_is_up_but_cannot_be_asked_is_explained() {
+        let text =
+            text(&json!({ "members": [{ "node": "n2", "state": "up", "error": "n2:6379: WRONGPASS" }] }));
+        assert!(text.starts_with("0 requests per second, 0 failed"), "{text}");
+        assert!(text.contains("leave out 1 of the nodes") && text.contains("WRONGPASS"), "{text}");
+    }
 
     #[test]
     fn a_percentile_is_rounded_up_to_its_bucket_boundary() {

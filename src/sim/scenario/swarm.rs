@@ -84,7 +84,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let kind = if has_casualty || kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
     // Sieges and trials expect service at a moderate load, and lifecycles leave their keys alone.
     let admits_crowd = is_open && (kind.is_none() || kind == Some(DRILL.into()));
-    let mut draft = draw_kind(draft, kind)?;
+    let mut draft = draw_kind(draft, kind, has_casualty)?;
     if admits_crowd {
         crowd::draw(&mut draft);
     }
@@ -94,7 +94,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     Ok(draft.text())
 }
 
-fn draw_kind(mut draft: Draft, kind: Option<Value>) -> Result<Draft, Problem> {
+fn draw_kind(mut draft: Draft, kind: Option<Value>, has_casualty: bool) -> Result<Draft, Problem> {
     let (has_clients, has_faults) = (draft.made.contains_key("clients"), draft.made.contains_key("fault"));
     draft.check_thoroughly();
     // A node that has moved stays out for a few seconds, which these kinds of world do not allow for.
@@ -118,7 +118,7 @@ fn draw_kind(mut draft: Draft, kind: Option<Value>) -> Result<Draft, Problem> {
         return Ok(draft);
     }
     if kind == Some(TRIAL.into()) {
-        return trial::draw(&mut draft).map(|()| draft);
+        return trial::draw(&mut draft, has_casualty).map(|()| draft);
     }
     let is_storm = storm::is_storm(&draft);
     if is_storm {

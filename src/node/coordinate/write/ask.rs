@@ -250,10 +250,16 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
 
 /// Returns how far the choice of an actor can rely on `certainty`. A replica that has just restarted may have passed on
 /// a lost write of this node, and then lost it too. No answer shows that write, and yet the other `replicas` accept the
-/// frame until they hear of the restart.
-pub fn about_own_writes(certainty: Certainty, replicas: &[NodeId], ctx: &Context) -> Certainty {
+/// frame until they hear of the restart. If this run `has_spare` writes in the key, another query would change nothing.
+pub fn about_own_writes(
+    certainty: Certainty,
+    has_spare: bool,
+    replicas: &[NodeId],
+    ctx: &Context,
+) -> Certainty {
     let may_relay = |&node: &NodeId| node != ctx.me() && ctx.responses.is_unannounced(node, ctx.now.mono);
-    if certainty == Certainty::Asked && replicas.iter().any(may_relay) { Certainty::Alone } else { certainty }
+    let has_asked = certainty == Certainty::Asked || has_spare;
+    if has_asked && replicas.iter().any(may_relay) { Certainty::Alone } else { certainty }
 }
 
 /// The writes that are waiting for answers, indexed by the query's operation ID.

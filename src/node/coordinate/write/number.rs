@@ -419,7 +419,7 @@ fn choose_actor<V: Value>(
     if !basis.has_asked() && depends_on_lifetime(&request.command, seen, before, ctx.now.wall) {
         return None;
     }
-    let certainty = ask::about_own_writes(certainty, replicas, ctx);
+    let certainty = ask::about_own_writes(certainty, numbering.has_used_spare(before.clock()), replicas, ctx);
     let counting = before.counting_actors();
     unused(before, || numbering.actor(before.clock(), &counting, certainty, replicas))
 }

@@ -3,9 +3,10 @@
 //! Amid arbitrary faults, a world can only demand correct replies and an eventual recovery. A node that sends all its
 //! data twice passes such a test. A trial therefore has only one difficulty, and expects what the manual promises for
 //! it. The seed draws the cluster, the sizes, the speeds and the victims. Most timings keep their default values.
-//! Some trials combine two difficulties; see [pairs].
+//! Some trials combine two difficulties; see [pairs]. Others only reach a rare state; see [extremes].
 
 mod changes;
+mod extremes;
 mod loads;
 mod pairs;
 mod setup;
@@ -57,13 +58,26 @@ const PAIRS: [fn(&mut Stream) -> TrialSetup; 11] = [
     pairs::stale_coordinator,
 ];
 
+const EXTREMES: [fn(&mut Stream) -> TrialSetup; 5] = [
+    extremes::oversized_key,
+    extremes::unseen_contexts,
+    extremes::wide_damage,
+    extremes::forgotten_origin,
+    extremes::overdue_sweep,
+];
+
+/// Returns whether the seed's trial is one of the [extremes], unless the world has a casualty.
+fn is_extreme(draft: &Draft) -> bool {
+    percent(&mut draft.stream("trial", "extreme", 0), 12)
+}
+
 /// Returns whether the seed's trial is one of the [pairs].
 pub fn is_pair(draft: &Draft) -> bool {
     percent(&mut draft.stream("trial", "pair", 0), 15)
 }
 
 /// Draws everything that the file leaves open.
-pub fn draw(draft: &mut Draft) -> Result<(), Problem> {
+pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
     if draft.get("cluster", "nodes").is_some()
         || draft.made.values().any(toml::Value::is_array)
         || draft.made.contains_key("clients")
@@ -76,7 +90,14 @@ pub fn draw(draft: &mut Draft) -> Result<(), Problem> {
         });
     }
     let draws = &mut draft.stream("trial", "kind", 0);
-    let trials: &[_] = if is_pair(draft) { &PAIRS } else { &TRIALS };
+    // A casualty would stop the clients before they have overwritten an oversized key.
+    let trials: &[_] = if is_extreme(draft) && !has_casualty {
+        &EXTREMES
+    } else if is_pair(draft) {
+        &PAIRS
+    } else {
+        &TRIALS
+    };
     let (trial, consistency) = (pick(draws, trials), pick(draws, &["available", "quorum"]));
     let TrialSetup { nodes, seconds, settings, clients, faults } = trial(draws);
     draft.suggest(&settings);
@@ -96,9 +117,10 @@ mod tests {
     use crate::sim::scenario::Scenario;
 
     #[test]
-    fn every_pair_is_a_valid_scenario() {
-        for mut draft in (0..600).map(|seed| Draft::new(seed, toml::Table::new())).filter(is_pair) {
-            draw(&mut draft).expect("an empty file is valid");
+    fn every_pair_and_extreme_is_a_valid_scenario() {
+        let drafts = (0..600).map(|seed| Draft::new(seed, toml::Table::new()));
+        for mut draft in drafts.filter(|draft| is_pair(draft) || is_extreme(draft)) {
+            draw(&mut draft, false).expect("an empty file is valid");
             let text = draft.text();
             assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
         }
