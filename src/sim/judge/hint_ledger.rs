@@ -136,7 +136,8 @@ impl HintLedger {
             || is_known(&heirs, &|held| held.descends(clock) || may_lose && !held.is_empty())
         {
             self.delivered += 1;
-            self.moved.extend((is_moved && !may_lose).then(|| (node.id(), deleted.clone())));
+            // A departing replica may drop its hint for a write that only it has, and then remove the write too.
+            self.moved.extend((is_moved && !may_lose && !is_dropped).then(|| (node.id(), deleted.clone())));
             return;
         }
         if !is_dropped {
