@@ -126,6 +126,13 @@ impl Replicas {
         self.sets.iter().all(|&set| (nodes & set).count_ones() as u8 + more >= majority(set))
     }
 
+    /// Returns whether a stand-in for `node` would count towards one of the `demands`. With `local-quorum`, a stand-in
+    /// for a remote replica does not.
+    pub fn seat_counts(&self, node: NodeId, demands: &[Demand]) -> bool {
+        let counts = |demand: &Demand| demand.need.0.iter().any(|one| one.have(self.bit(node)) > 0);
+        demands.iter().any(|demand| matches!(demand.knob, Knob::R | Knob::W) && counts(demand))
+    }
+
     /// Returns the condition for R or W at `level`.
     pub fn need(&self, level: Level) -> Result<Need, Impossible> {
         level.needed(self.n)?;

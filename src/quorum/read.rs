@@ -84,6 +84,11 @@ impl ReadTally {
         &self.replicas
     }
 
+    /// Returns whether a stand-in for `replica` would count towards R.
+    pub fn seat_counts(&self, replica: NodeId) -> bool {
+        self.replicas.seat_counts(replica, &self.demands)
+    }
+
     /// Records that `node`, which is not a replica, has been asked for its hints. `seat` is the replica that the node
     /// stands in for, if any. `hints_for` returns whether the node is known to keep hints for a replica.
     pub fn ask_keeper(&mut self, node: NodeId, seat: Option<NodeId>, hints_for: impl Fn(NodeId) -> bool) {
@@ -110,6 +115,10 @@ impl ReadTally {
 
     /// Returns whether a replica that is still expected may have a write that the doubted replicas have missed.
     pub fn awaits_undoubted(&self) -> bool {
+        if self.answered == 0 {
+            // Stand-ins alone can meet R, but their hints may date from an earlier outage.
+            return self.pending() & !self.late != 0;
+        }
         let doubted = self.unheard_keepers().fold(self.doubted, |mask, keeper| mask | keeper.hints_for);
         let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered & !doubted));
         self.answered & doubted != 0 && !is_enough && self.pending() & !self.late != 0

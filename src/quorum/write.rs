@@ -111,6 +111,11 @@ impl WriteTally {
         &self.replicas
     }
 
+    /// Returns whether a stand-in for `replica` would count towards W.
+    pub fn seat_counts(&self, replica: NodeId) -> bool {
+        self.replicas.seat_counts(replica, &self.demands)
+    }
+
     pub fn counting(&self) -> Counting {
         self.counting
     }

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot, Zone};
-use crate::base::sorted::{SortedMap, SortedSet};
+use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
 use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, wanted_with};
@@ -180,12 +180,18 @@ impl Scaling {
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
         let lacks_replicas = members.len() < placement.layout().n.into();
-        let useful = idle_spares(placement, view).into_iter().filter(|&card| {
+        let useful = idle_spares(placement, view).into_iter().filter_map(|card| {
             let members = sizes.entry(&card.site.zone).or_insert_with(|| size(&card.site.zone));
             *members += 1;
-            lacks_replicas || self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted)
+            let is_needed = self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted);
+            (lacks_replicas || is_needed).then_some((*members, card))
         });
-        let joiners = useful.take(wanted - members.len());
+        let mut useful: Vec<(usize, &Card)> = useful.collect();
+        if lacks_replicas {
+            // Each of these spares will hold a copy of every key, so the smallest zones go first.
+            useful.order_by_key(|&(members, card)| (members, card.node));
+        }
+        let joiners = useful.into_iter().map(|(_, card)| card).take(wanted - members.len());
         Orders { nodes: joiners.map(|card| (card.node, Order::Join)).collect(), ..Orders::default() }
     }
 

@@ -35,6 +35,11 @@ pub fn answer(asker: Asker, outcome: Outcome, ctx: &mut Context) {
     if matches!(outcome, Outcome::Rejected(Rejection::Overloaded)) {
         ctx.meter.note_refusal();
     }
+    relay(asker, outcome, ctx);
+}
+
+/// Like [`answer`], but for another node's outcome, which says nothing about this node's load.
+pub fn relay(asker: Asker, outcome: Outcome, ctx: &mut Context) {
     match asker {
         Asker::Peer { node, op } => {
             ctx.arrivals.answered(node, op, &outcome);

@@ -22,7 +22,7 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{Consistency, Options};
 use crate::node::context::Context;
-use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answer::{Asker, answer, relay};
 use crate::node::coordinate::choose;
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::errand::Errand;
@@ -290,7 +290,11 @@ impl Forwards {
             request.options.timeout = Some(deadline.since(ctx.now.mono));
             return Some(HandedBack { asker, way, zone, request });
         }
-        answer(forward.asker, outcome.unwrap_or_else(|| forward.unknown()), ctx);
+        // A replica may have passed the write on because it is overloaded itself. If other nodes counted the refusal
+        // too, one hot key would make the whole cluster seem busy.
+        let is_replica = ctx.placement.is_some_and(|it| it.owns(ctx.me(), slot_of(&forward.request.key)));
+        let reply = if is_replica { answer } else { relay };
+        reply(forward.asker, outcome.unwrap_or_else(|| forward.unknown()), ctx);
         None
     }
 

@@ -103,7 +103,8 @@ fn refuse_hopeless(
     if shortfall(demands, |_| usable).is_none() {
         return Ok(());
     }
-    let absent = replicas.nodes().iter().copied().filter(|&node| !ctx.usable(node));
+    let absent = replicas.nodes().iter().copied();
+    let absent = absent.filter(|&node| !ctx.usable(node) && replicas.seat_counts(node, demands));
     let absent = if sloppy { absent.collect() } else { PerReplica::new() };
     let stand_ins = stand_ins(route.placement, route.slot, |node| ctx.may_respond(node), &absent);
     let seats = replicas.mask(|node| stand_ins.iter().any(|(_, replica)| *replica == node));

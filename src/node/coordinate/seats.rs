@@ -51,10 +51,14 @@ pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, 
 }
 
 /// Returns the `absent` replicas in the order in which they get stand-ins. A replica and its stand-in count only once,
-/// so the last stand-in must not go to a replica that may yet respond.
-pub fn dead_first(absent: impl Iterator<Item = NodeId>, ctx: &Context) -> PerReplica<NodeId> {
+/// so the last stand-in must not go to a replica that may yet respond. Nor must it take a seat that the quorum ignores.
+pub fn dead_first(
+    absent: impl Iterator<Item = NodeId>,
+    seat_counts: impl Fn(NodeId) -> bool,
+    ctx: &Context,
+) -> PerReplica<NodeId> {
     let mut absent: PerReplica<NodeId> = absent.collect();
-    absent.order_by_key(|&node| (ctx.may_respond(node), ctx.usable(node)));
+    absent.order_by_key(|&node| (!seat_counts(node), ctx.may_respond(node), ctx.usable(node)));
     absent
 }
 

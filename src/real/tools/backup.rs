@@ -105,7 +105,8 @@ pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> 
         }
         false if source.is_some() => {
             "Start the node to complete the restore. If other nodes have lost their data too, stop and restore them \
-             all before you start any"
+             all before you start any. If every member from the time of the backup is restored, the cluster may remove \
+             the nodes that have joined since and lose their data: read \"Backups\" in the operations manual first"
                 .into()
         }
         false => {

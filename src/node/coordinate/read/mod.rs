@@ -500,7 +500,7 @@ fn stand_in_for_vacant(
     placement: &Placement,
     ctx: &mut Context,
 ) {
-    for replica in dead_first(tally.vacant(), ctx) {
+    for replica in dead_first(tally.vacant(), |node| tally.seat_counts(node), ctx) {
         // If the layout has changed, the next node clockwise may already have received this read as a replica. Such a
         // node cannot also be a stand-in.
         let Some(node) = further_stand_in(placement, slot_of(key), tally.seated(), ctx) else {

@@ -117,7 +117,10 @@ pub fn must_catch_up(
         Command::Edit { .. } | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
         _ => false,
     };
-    must.then(|| write_quorum(route, consistency, ctx))?
+    // Even if this node's copy is a quorum, a stand-in may have acknowledged a write in its place.
+    let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind();
+    let quorum = must.then(|| write_quorum(route, consistency, ctx))??;
+    (quorum.shortfall().is_some() || needs_hints()).then_some(quorum)
 }
 
 /// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
@@ -149,7 +152,7 @@ fn is_fragile(request: &Request, replica: &mut Replica, ctx: &mut Context) -> bo
             && replica.store.look_at(&request.key, ctx.disk, |held| held.has_expired_data(now)) == Ok(true)
 }
 
-/// Returns the copies that a write quorum needs, unless this node's own copy is enough.
+/// Returns the copies that a write quorum needs. This node's own copy may be enough.
 fn write_quorum(route: &Route, consistency: &Consistency, ctx: &Context) -> Option<Quorum> {
     let replicas = route.replicas();
     // A majority overlaps any larger quorum, and a replica that is rebuilding its disk stores writes but answers no
@@ -158,7 +161,6 @@ fn write_quorum(route: &Route, consistency: &Consistency, ctx: &Context) -> Opti
     let need = replicas.need(if is_majority { Level::Quorum } else { consistency.w }).ok()?;
     let merged = replicas.mask(|node| node == ctx.me());
     Some(Quorum { replicas, demand: Demand { knob: Knob::W, need }, merged })
-        .filter(|it| it.shortfall().is_some())
 }
 
 impl Question {

@@ -28,7 +28,11 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     let (slot, me, counting) = (write.slot, ctx.me(), write.tally.counting());
     let responds = |node| if counting.sloppy { ctx.responds(node) } else { ctx.usable(node) };
     let replicas = placement.replicas(slot).iter().copied();
-    let absent = dead_first(replicas.clone().filter(|&node| !responds(node)), ctx);
+    let absent = dead_first(
+        replicas.clone().filter(|&node| !responds(node)),
+        |node| write.tally.seat_counts(node),
+        ctx,
+    );
     let mut standing = stand_ins(placement, slot, absent, ctx);
     // This node may have started the write as a stand-in and since become a replica, in which case it stores the
     // write like any other replica.
@@ -90,7 +94,8 @@ pub fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
         ctx.resend(node, write.hint(target, op));
     }
     let me = ctx.me();
-    let vacant = dead_first(write.tally.vacant().filter(|&node| node != me), ctx).into_iter();
+    let vacant = write.tally.vacant().filter(|&node| node != me);
+    let vacant = dead_first(vacant, |node| write.tally.seat_counts(node), ctx).into_iter();
     // Record every replica that has not responded, even if it needs no stand-in, so that later requests skip it.
     let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
     for (target, absence) in vacant {
