@@ -79,6 +79,7 @@ impl Requests {
                     .or_else(|| self.retries.check(it, node)),
                 (Entry::Round, Errand::Handoff { target }) => handoffs::sent(&it.key, round, target, node),
                 (Entry::Response(_), Errand::Read(_)) => reads::heard(it, round, step, node),
+                (Entry::Response(_), Errand::Write(_)) => writes::heard(it, step, node),
                 (Entry::Response(from), Errand::Handoff { .. }) => {
                     handoffs::heard(&it.key, round, from, node)
                 }

@@ -10,6 +10,7 @@ use crate::causal::types::edit::{Edit, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::coordinate::answer::Asker;
 use crate::node::fact::Fact;
+use crate::node::message::{Message, NO_REPLY};
 use crate::node::request::{Command, Outcome, Rejection};
 use crate::quorum::tally::Level;
 use crate::sim::judge::check::finding::Finding;
@@ -19,16 +20,15 @@ use crate::sim::judge::protocol::subject::Subject;
 use crate::sim::judge::protocol::transcript::{RoundTrip, Transcript};
 use crate::sim::judge::protocol::{counters, reads};
 use crate::sim::world::fault::FaultKind;
+use crate::sim::world::observation::Observation;
 
 /// Checks a round of a write whose first frames have just been sent.
 pub fn sent(it: &Transcript, node: &Subject) -> Option<Finding> {
     let mut rounds = it.writes();
     let (first, written) = rounds.next()?;
     if let Some((_, again)) = rounds.next() {
-        let is_new = || node.has_reported(Fact::WrittenAgain) && !may_have_waited(again);
-        let late = is_timely(it, node).filter(|_| is_new());
         // A retry rightly ignores the reports that may show later writes.
-        return late.or_else(|| replaces_reports(&it.key, first, again, node).filter(|_| !it.is_retry));
+        return replaces_reports(&it.key, first, again, node).filter(|_| !it.is_retry);
     }
     let needs_hints = it.is_plain() || it.edit().is_some_and(Edit::counts);
     let finding =
@@ -37,6 +37,16 @@ pub fn sent(it: &Transcript, node: &Subject) -> Option<Finding> {
         let late = it.queries().next().and_then(|_| is_timely(it, node));
         late.or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited(written))
     })
+}
+
+/// Checks that a response does not start a second round after the deadline. Such a round times out in the same `step`,
+/// so it never becomes part of the transcript.
+pub fn heard(it: &Transcript, step: &[Observation], node: &Subject) -> Option<Finding> {
+    let has_timed_out = |seen: &Observation| {
+        matches!(seen, Observation::Sent { message: Message::Store { op, key, .. }, .. }
+            if *key == it.key && *op != NO_REPLY && node.node.errand(*op).is_none())
+    };
+    (node.has_reported(Fact::WrittenAgain) && step.iter().any(has_timed_out)).then(|| is_timely(it, node))?
 }
 
 /// A write by a spare actor may have waited for the disk, and the node's view may have changed in the meantime.
