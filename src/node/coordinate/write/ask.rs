@@ -105,7 +105,7 @@ pub fn must_catch_up(
     consistency: &Consistency,
     ctx: &Context,
 ) -> Option<Quorum> {
-    let is_behind = || ctx.awaits_hints(ctx.me()) && certainty(route, ctx) != Certainty::Alone;
+    let is_behind = || ctx.awaits_hints(ctx.me()) && can_ask(route, ctx);
     let must = match command {
         Command::Edit { .. } if consistency.sloppy => {
             // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
@@ -121,6 +121,14 @@ pub fn must_catch_up(
     let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind();
     let quorum = must.then(|| write_quorum(route, consistency, ctx))??;
     (quorum.shortfall().is_some() || needs_hints()).then_some(quorum)
+}
+
+/// Returns whether another replica responds or, if no other replica is usable, a node that keeps hints does. Replicas
+/// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
+fn can_ask(route: &Route, ctx: &Context) -> bool {
+    let others = || route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
+    others().any(|&node| ctx.responds(node))
+        || !others().any(|&node| ctx.usable(node)) && !keepers(route.placement, route.slot, ctx).is_empty()
 }
 
 /// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
