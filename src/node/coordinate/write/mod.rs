@@ -404,7 +404,9 @@ impl Writes {
             }
             None => {
                 ctx.fact(Fact::StoreRefused);
-                if write.tally.counting().sloppy && !write.replied {
+                // A replica that had fallen silent already has a stand-in, and another replica may need the next one.
+                let is_vacant = write.tally.vacant().any(|vacant| vacant == node);
+                if write.tally.counting().sloppy && !write.replied && is_vacant {
                     stand_in_for(node, op, write, ctx);
                 }
                 write.tally.failed(node);

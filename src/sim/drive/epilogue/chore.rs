@@ -52,7 +52,8 @@ impl Chore {
         let has_seeds = !world.has_casualties();
         let stays = keeps_addresses(world);
         let restartable = member.filter(|_| has_seeds || stays);
-        let expendable = member.filter(|_| has_seeds && layout.copies() > 1 && layout.members().len() > 2);
+        // A spare may leave at any moment, so the majority must not depend on it.
+        let expendable = member.filter(|_| has_seeds && layout.copies() > 1 && members.len() > 2);
         let sweeps = (Duration(1)..=INTERVAL_MAX).contains(&config.sweep_every);
         let pause =
             Duration(config.sweep_every.0 + config.exchange_every.min(INTERVAL_MAX).0).saturating_mul(2);

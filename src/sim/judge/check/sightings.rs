@@ -67,7 +67,7 @@ impl<'w, 'a> Sightings<'w, 'a> {
         let values: Vec<Bytes> = held.versions().iter().filter_map(|version| version.value.clone()).collect();
         let key = self.key;
         self.compare(held.clock(), &values, Instant(u64::MAX), |lost| {
-            findings.add(|| lost.held_in(key.name))
+            findings.add(|| lost.held_in(key.name));
         });
         let mut known = held.clock().clone();
         hints.iter().for_each(|hint| known.join(hint));

@@ -112,10 +112,10 @@ impl Losses {
             return None;
         }
         let mark = node.after_kill()?.mark(asker.node)?;
-        // A new disk counts generations from the start. Once one of them has checked a mark from the old disk, the node
-        // drops the mark from memory only.
-        let is_namesake = |it: &Generation| it.count == mark.generation.count && *it != mark.generation;
-        if self.checked.get(&asker.node).is_some_and(is_namesake) {
+        // A new disk or an old copy repeats generation numbers. Once another generation has checked the mark, the node
+        // drops it from memory only, and a former member sends no new mark to replace the one on disk.
+        let has_checked = |it: &Generation| it.count >= mark.generation.count && *it != mark.generation;
+        if self.checked.get(&asker.node).is_some_and(has_checked) {
             return None;
         }
         // If the asker has restarted again, its successor may have replaced its entry in `checked`.
