@@ -177,8 +177,11 @@ impl Register {
         let replaced: SortedSet<Value> = replaced.collect();
         let writes = operations.iter().filter(|write| write.is_write() && write.class() != Class::Rejected);
         // An unanswered write takes the next known revision whenever it can. That choice is wrong for an expiry whose
-        // tombstone was swept unseen, so such an expiry is offered as well. At most one of the two can take effect.
-        let has_swept = spans.iter().any(|span| matches!(span.op, Op::Missing { .. }));
+        // tombstone was swept unseen, or was replaced by an unanswered value that has expired in turn. Such an expiry
+        // is therefore offered as well. At most one of the two can take effect.
+        let may_hide = spans.iter().any(|span| {
+            matches!(span.op, Op::Missing { .. } | Op::Write { made: None, lease: Some(1..), .. })
+        });
         let (mut expiries, mut requests) = (Vec::new(), SortedSet::new());
         for write in writes {
             let Some(lifetime) = write.lifetime else { continue };
@@ -188,7 +191,7 @@ impl Register {
                 let (change, condition) = (Change::Set(NOTHING), Some(Condition::HasLease(lease)));
                 let op = Op::Write { change, lease: Some(FOREVER), condition, made: None };
                 expiries.push(Span { op, start, end: None });
-                expiries.extend(has_swept.then_some(Span { op: Op::HiddenExpiry(lease), start, end: None }));
+                expiries.extend(may_hide.then_some(Span { op: Op::HiddenExpiry(lease), start, end: None }));
             }
         }
         expiries
