@@ -46,10 +46,12 @@ impl Promise {
         matches!(self, Promise::Strict { .. }) || !model.needs_latest_copy(operation)
     }
 
-    /// Returns whether later operations may miss a write, because it has relied on stand-ins.
+    /// Returns whether later operations may miss a write, because it has relied on stand-ins. A prompt delete waits for
+    /// the replicas even then.
     fn may_hide(self, write: &Operation) -> bool {
         let Promise::Sloppy { majority } = self else { return false };
-        matches!(write.result, End::Written { durable, .. } if durable < majority)
+        write.kind != Kind::Delete
+            && matches!(write.result, End::Written { durable, .. } if durable < majority)
     }
 }
 

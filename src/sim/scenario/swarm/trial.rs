@@ -43,8 +43,8 @@ const TRIALS: [fn(&mut Stream) -> TrialSetup; 20] = [
     loads::lost_zone,
 ];
 
-/// The first and the last trial have several distinct cases, so they are listed twice.
-const PAIRS: [fn(&mut Stream) -> TrialSetup; 11] = [
+/// The first trial has several distinct cases, so it is listed twice.
+const PAIRS: [fn(&mut Stream) -> TrialSetup; 9] = [
     pairs::ill_observers,
     pairs::ill_observers,
     pairs::reads_alone,
@@ -54,8 +54,6 @@ const PAIRS: [fn(&mut Stream) -> TrialSetup; 11] = [
     pairs::wrong_clocks,
     pairs::long_schism,
     pairs::relayed_stragglers,
-    pairs::stale_coordinator,
-    pairs::stale_coordinator,
 ];
 
 const EXTREMES: [fn(&mut Stream) -> TrialSetup; 5] = [
@@ -76,6 +74,12 @@ pub fn is_pair(draft: &Draft) -> bool {
     percent(&mut draft.stream("trial", "pair", 0), 15)
 }
 
+/// Returns whether the seed's world is a [`pairs::stale_coordinator`] trial. No other world checks the effects of
+/// commands with the default consistency, so this one gets a share of all worlds.
+pub fn is_sloppy(draft: &Draft) -> bool {
+    percent(&mut draft.stream("trial", "sloppy", 0), 4)
+}
+
 /// Draws everything that the file leaves open.
 pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
     if draft.get("cluster", "nodes").is_some()
@@ -91,7 +95,9 @@ pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
     }
     let draws = &mut draft.stream("trial", "kind", 0);
     // A casualty would stop the clients before they have overwritten an oversized key.
-    let trials: &[_] = if is_extreme(draft) && !has_casualty {
+    let trials: &[fn(&mut Stream) -> TrialSetup] = if is_sloppy(draft) {
+        &[pairs::stale_coordinator]
+    } else if is_extreme(draft) && !has_casualty {
         &EXTREMES
     } else if is_pair(draft) {
         &PAIRS
@@ -119,7 +125,7 @@ mod tests {
     #[test]
     fn every_pair_and_extreme_is_a_valid_scenario() {
         let drafts = (0..600).map(|seed| Draft::new(seed, toml::Table::new()));
-        for mut draft in drafts.filter(|draft| is_pair(draft) || is_extreme(draft)) {
+        for mut draft in drafts.filter(|draft| is_pair(draft) || is_extreme(draft) || is_sloppy(draft)) {
             draw(&mut draft, false).expect("an empty file is valid");
             let text = draft.text();
             assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
