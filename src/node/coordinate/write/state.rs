@@ -146,7 +146,8 @@ impl WriteOp {
 
     /// Returns whether a plain delete still waits for a majority of the replicas, although stand-ins have met W. Only
     /// the replicas can report the data that the delete has missed, and a tombstone does not hide a counter, set or
-    /// hash. The delete waits as long as a removal would, but only if its timer ends the wait in good time.
+    /// hash. The delete waits as long as a removal would, but only if its timer ends the wait in good time. A plain put
+    /// waits too if a stand-in coordinates it, because a stand-in lacks the key's data even if it has missed no write.
     pub fn awaits_reports(&self, ctx: &Context) -> bool {
         let hints = self.tally.hints();
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
@@ -155,7 +156,7 @@ impl WriteOp {
         self.kind == WriteKind::Plain
             && hints > 0
             && self.tally.acks().saturating_sub(hints) < self.tally.needed().min(majority)
-            && self.siblings.versions().iter().any(is_delete)
+            && (self.source == Source::Hints || self.siblings.versions().iter().any(is_delete))
             && self.tally.waits_for().any(is_hopeful)
             && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
             && self.late.since(self.started) <= self.consistency.timeout.divided(2)
