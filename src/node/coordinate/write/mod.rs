@@ -404,9 +404,7 @@ impl Writes {
             }
             None => {
                 ctx.fact(Fact::StoreRefused);
-                // A replica that had fallen silent already has a stand-in, and another replica may need the next one.
-                let is_vacant = write.tally.vacant().any(|vacant| vacant == node);
-                if write.tally.counting().sloppy && !write.replied && is_vacant {
+                if write.tally.counting().sloppy && !write.replied {
                     stand_in_for(node, op, write, ctx);
                 }
                 write.tally.failed(node);
@@ -436,10 +434,10 @@ impl Writes {
             write.tally.hinted(node);
         } else {
             ctx.fact(Fact::StandInRefused);
+            write.tally.failed(node);
             if let Some(target) = write.tally.target_of(node).filter(|_| !write.replied) {
                 stand_in_for(target, op, write, ctx);
             }
-            write.tally.failed(node);
         }
         self.advance(op, replica, ctx);
     }

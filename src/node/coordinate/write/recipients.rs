@@ -105,11 +105,12 @@ pub fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     }
 }
 
-/// Chooses another stand-in for `target` and sends it the hint.
+/// Chooses another stand-in for `target` and sends it the hint, unless `target` has acknowledged the write, already has
+/// a stand-in or is no longer a replica. Another replica may need the next stand-in.
 pub fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     let Some(placement) = ctx.placement else { return };
-    if !write.tally.replicas().nodes().contains(&target) {
-        return; // The layout has changed since the write was sent to `target`.
+    if !write.tally.vacant().any(|vacant| vacant == target) {
+        return;
     }
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
