@@ -1,7 +1,7 @@
 use std::fs;
 use std::io::{Read, Write};
 
-use rcgen::{CertificateParams, date_time_ymd};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
 use crate::tls::{Authority, log, run};
@@ -81,6 +81,23 @@ fn a_certificate_from_the_wrong_authority_does_not_replace_a_working_one() {
     std::thread::sleep(std::time::Duration::from_secs(1));
     start(&scratch, Some(&first), &settings(&own, "second", &own)).await_members(2);
     await_warning(&first, "no authority in `peer_tls.ca`");
+}
+
+#[test]
+fn a_certificate_for_only_one_direction_does_not_replace_a_working_one() {
+    for usage in [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth] {
+        let scratch = Scratch::new();
+        let own = Authority::new(&scratch, "own");
+        ["first", "second"].iter().for_each(|name| own.issue(name, &peer()));
+        let first = start(&scratch, None, &settings(&own, "first", &own));
+        let mut restricted = peer();
+        restricted.extended_key_usages = vec![usage];
+        own.issue("first", &restricted);
+        // A node rereads its files at most once per second.
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        start(&scratch, Some(&first), &settings(&own, "second", &own)).await_members(2);
+        await_warning(&first, "expected a certificate for both serverAuth and clientAuth");
+    }
 }
 
 /// The new certificate is issued by a new CA, so both nodes must reload their files.

@@ -48,7 +48,7 @@ impl Settings for Mutual {
     const OTHERS: &str = "peers";
 
     fn renew(&self, content: &Credentials) -> Result<Mutual, PemError> {
-        content.check_issuer()?;
+        content.check_chain()?;
         Mutual::new(content, &self.name)
     }
 
@@ -62,7 +62,7 @@ impl Certificates {
     pub fn new(files: Files, name: ServerName<'static>) -> Result<Certificates, PemError> {
         let settings = Renewed::new(files, |content| {
             let settings = Mutual::new(content, &name)?;
-            if let Err(error) = content.check_issuer() {
+            if let Err(error) = content.check_chain() {
                 warn!("peers will probably reject this node: {error}");
             }
             Ok(settings)

@@ -204,19 +204,32 @@ impl Credentials {
         Ok((accepting.into(), opening))
     }
 
-    /// Checks that a peer with the same authorities would know the issuer of this node's certificate.
-    pub fn check_issuer(&self) -> Result<(), PemError> {
+    /// Checks that a peer with the same authorities would accept this node's certificate, whichever node connects.
+    /// [`Credentials::outdated`] covers the certificate's own dates.
+    pub fn check_chain(&self) -> Result<(), PemError> {
         let Some(authorities) = &self.authorities else { return Ok(()) };
         let verifier = authorities.verifier()?.build().expect("there is at least one CA");
-        let chain = self.certificate.certificates()?;
-        match verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
+        let (chain, roots, now) =
+            (self.certificate.certificates()?, authorities.authorities()?, UnixTime::now());
+        let algorithms = provider().signature_verification_algorithms.all;
+        let verdict = verifier.verify_client_cert(&chain[0], &chain[1..], now).and_then(|_| {
+            let own = ParsedCertificate::try_from(&chain[0])?;
+            verify_server_cert_signed_by_trust_anchor(&own, &roots, &chain[1..], now, algorithms)
+        });
+        match verdict {
             Err(Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => Err(self.certificate.error(
                 "no authority in `peer_tls.ca` has issued this certificate",
                 "a certificate from one of these authorities; add a new authority on all nodes first",
             )),
-            _ => Ok(()),
+            // The node does not try rejected files again, so it must not reject a chain that is about to become valid.
+            Ok(()) | Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => Ok(()),
+            Err(_) if self.outdated().is_some() => Ok(()),
+            Err(error) => Err(self.certificate.error(
+                error,
+                "a certificate for both serverAuth and clientAuth, followed by valid intermediate certificates",
+            )),
         }
     }
 
