@@ -318,6 +318,19 @@ fn renewed_certificates_are_used_without_a_restart() {
 }
 
 #[test]
+fn a_key_in_place_of_its_path_is_not_printed() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.sign("node");
+    let key = fs::read_to_string(authority.path("node.key")).expect("a file");
+    let variables = [("KVNODE_TLS_CERTIFICATE", &authority.path("node.crt")), ("KVNODE_TLS_KEY", &key)];
+    let output = kvnode(&["config", "check"]).envs(variables).output().expect("kvnode starts");
+    let report = String::from_utf8_lossy(&output.stderr);
+    assert!(report.contains("the contents of a file"), "{report}");
+    assert!(key.lines().all(|line| !report.contains(line)), "{report}");
+}
+
+#[test]
 fn a_node_rejects_invalid_certificate_and_key_files() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");

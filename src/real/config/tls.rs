@@ -1,10 +1,12 @@
 //! Reads the settings in `[tls]` and `[peer_tls]`.
 
+use std::format;
 use std::path::PathBuf;
 
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::DnsName;
 
+use crate::base::limits::NAME_MAX;
 use crate::file::Problem;
 use crate::real::config::field::{Field, name, refuse};
 use crate::real::tls::entrance::Entrance;
@@ -53,7 +55,6 @@ fn load<T>(
     authorities: Option<&Field>,
     read: impl FnOnce(Files) -> Result<T, PemError>,
 ) -> Result<T, Problem> {
-    let path = |field: &Field| name(field).map(PathBuf::from);
     let files = Files {
         certificate: path(certificate)?,
         key: path(key)?,
@@ -67,4 +68,17 @@ fn load<T>(
         };
         Problem { span: field.map(Field::span), message: error.message, allowed: Some(error.expected.into()) }
     })
+}
+
+/// Reads the path to a PEM file. If the field seems to hold the contents instead, the error omits the value and the
+/// position, because the report would otherwise copy a private key to the log.
+fn path(field: &Field) -> Result<PathBuf, Problem> {
+    if field.get_ref().as_str().is_some_and(|text| text.contains("-----BEGIN") || text.len() > NAME_MAX) {
+        return Err(Problem {
+            span: None,
+            message: "a setting in `[tls]` or `[peer_tls]` seems to hold the contents of a file".into(),
+            allowed: Some(format!("the path to a PEM file, of at most {NAME_MAX} bytes")),
+        });
+    }
+    name(field).map(PathBuf::from)
 }
