@@ -117,6 +117,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is rejecting connections. Check `limits.clients_max` and the TLS settings."
+      # If you renew certificates less than two weeks before they expire, lower the threshold.
+      - alert: KvnodeCertificateExpiring
+        expr: kvnode_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} has under 14 days left. Renew it."
       - alert: KvnodeOverloaded
         expr: rate(kvnode_requests_total{result="overloaded"}[5m]) > 0
         for: 5m

@@ -4,7 +4,8 @@
     tests/deploy/alerts.py KVNODE [CASE]...
 
 Routine operations must raise no alert. Each fault must raise its alerts, which must clear once the fault has ended.
-Three alerts are left out: DiskFilling needs a file system of its own, HotSlot a spare core, and SweepOverdue a day.
+Four alerts are left out: DiskFilling needs a file system of its own, HotSlot a spare core, SweepOverdue a day, and
+CertificateExpiring a cluster with TLS.
 """
 import json
 import math

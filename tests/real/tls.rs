@@ -10,7 +10,7 @@ use kvsim::real::tls::pem::{Pem, Purpose, client_settings};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::admin::{get, get_through};
+use crate::admin::{get, get_through, served};
 use crate::kit::{Client, Node, PATIENCE, Scratch, Value, eventually, free_ports, kvnode};
 
 type Secure = StreamOwned<ClientConnection, TcpStream>;
@@ -244,6 +244,34 @@ fn a_valid_certificate_is_replaced_only_by_a_valid_one() {
     early.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(now.as_secs() + 2);
     authority.issue("node", &early);
     await_log("will receive the updated certificate");
+}
+
+#[test]
+fn the_metrics_show_when_the_certificates_in_use_expire() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.sign_until("node", 4_000_000_000);
+    let [certificate, key, ca] = ["node.crt", "node.key", "ca.crt"].map(|name| authority.path(name));
+    let files = format!("certificate = '{certificate}', key = '{key}'");
+    let more = format!("tls = {{ {files} }}\npeer_tls = {{ {files}, ca = '{ca}', name = 'localhost' }}");
+    let ports = free_ports(3);
+    let (mut node, http) = served(&scratch, "n", &ports, &ports[1..2], &more);
+    node.start();
+    node.await_members(1);
+    let shows = |seconds: u64| {
+        let text = get(http, "/metrics", "").1;
+        let line =
+            |port| format!("kvnode_certificate_expiry_timestamp_seconds{{port=\"{port}\"}} {seconds}\n");
+        ["client", "peer"].into_iter().all(|port| text.contains(&line(port)))
+    };
+    eventually("the first expiry", || shows(4_000_000_000).then_some(()));
+    authority.sign_until("node", 4_100_000_000);
+    eventually("the renewal", || shows(4_100_000_000).then_some(()));
+    authority.sign_until("node", 1_000_000_000);
+    eventually("a refused renewal", || {
+        assert!(shows(4_100_000_000), "the metric must describe the certificate in use");
+        log(&node).contains("node.crt has expired").then_some(())
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use crate::real::admin::request::{Request, Response, parse};
-use crate::real::admin::snapshot::{Camera, Snapshot};
+use crate::real::admin::snapshot::Camera;
 use crate::real::admin::{metrics, status};
 use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
@@ -21,6 +21,7 @@ use crate::real::host::strangers::Proof;
 use crate::real::redis::server::Server;
 use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
+use crate::real::tls::mutual::Certificates;
 use crate::real::tls::transport::Transport;
 
 /// The maximum number of concurrent connections.
@@ -34,6 +35,8 @@ const PAGE: &str = include_str!("page.html");
 pub struct Admin {
     users: Users,
     entrance: Entrance,
+    /// The certificates of the peer port.
+    peers: Option<Certificates>,
     camera: Camera,
 }
 
@@ -57,9 +60,9 @@ impl Serve for Admin {
 }
 
 impl Admin {
-    pub fn new(server: Server, data: PathBuf) -> Admin {
+    pub fn new(server: Server, peers: Option<Certificates>, data: PathBuf) -> Admin {
         let (users, entrance) = (server.users.clone(), server.entrance.clone());
-        Admin { users, entrance, camera: Camera::new(server, data) }
+        Admin { users, entrance, peers, camera: Camera::new(server, data) }
     }
 
     async fn converse(&self, stream: Stream) -> io::Result<()> {
@@ -101,10 +104,13 @@ impl Admin {
         if !self.users.is_empty() && !is_known {
             return Response::text("401 Unauthorized", "a username and password are required");
         }
-        let show: fn(&Snapshot) -> Response = match path {
+        let response = match path {
             "/" => return Response { status: "200 OK", kind: "text/html; charset=utf-8", body: PAGE.into() },
-            "/metrics" => metrics::response,
-            "/status" => status::response,
+            "/metrics" => {
+                let expiries = self.expiries().await;
+                self.camera.snapshot().await.map(|now| metrics::response(&now, expiries))
+            }
+            "/status" => self.camera.snapshot().await.map(|now| status::response(&now)),
             _ => {
                 return Response::text(
                     "404 Not Found",
@@ -112,9 +118,15 @@ impl Admin {
                 );
             }
         };
-        match self.camera.snapshot().await {
-            Some(now) => show(&now),
-            None => Response::text("503 Service Unavailable", "the node is not responding"),
-        }
+        response.unwrap_or_else(|| Response::text("503 Service Unavailable", "the node is not responding"))
+    }
+
+    /// Returns when each port's certificate expires. Snapshots omit this, so `/ready` never waits for handshakes.
+    async fn expiries(&self) -> metrics::Expiries {
+        let peer = match &self.peers {
+            Some(certificates) => certificates.expiry().await,
+            None => None,
+        };
+        [("client", self.entrance.expiry().await), ("peer", peer)]
     }
 }

@@ -13,12 +13,16 @@ use crate::real::host::histogram::{Histogram, bounds};
 use crate::real::host::info::KINDS;
 use crate::real::host::report::Report;
 
-pub fn response(now: &Snapshot) -> Response {
+/// The name of each port and, if it has a certificate, when that expires, in seconds since 1970.
+pub type Expiries = [(&'static str, Option<u64>); 2];
+
+pub fn response(now: &Snapshot, expiries: Expiries) -> Response {
     let mut out = Metrics(String::new());
     state(&mut out, now);
     load(&mut out, &now.report.status);
     storage(&mut out, now);
     work(&mut out, now);
+    certificates(&mut out, expiries);
     Response { status: "200 OK", kind: "text/plain; version=0.0.4; charset=utf-8", body: out.0 }
 }
 
@@ -144,6 +148,14 @@ fn clients(out: &mut Metrics, now: &Snapshot) {
     let help = "The connections that the process has rejected, for example because of limits.clients_max.";
     out.describe("clients_rejected_total", "counter", help);
     out.value("clients_rejected_total", "", now.rejections);
+}
+
+fn certificates(out: &mut Metrics, expiries: Expiries) {
+    let name = "certificate_expiry_timestamp_seconds";
+    out.describe(name, "gauge", "When the certificate in use on each port expires, or NaN if there is none.");
+    for (port, expiry) in expiries {
+        out.value(name, &std::format!("{{port=\"{port}\"}}"), expiry.map_or(f64::NAN, |time| time as f64));
+    }
 }
 
 fn slots(out: &mut Metrics, report: &Report) {

@@ -95,13 +95,14 @@ impl Process {
             members.into_iter().zip(parts)
         {
             owners.spawn_on(owner.run(), runtime);
+            let certificates = config.trust.certificates.clone();
             let peers = Peers::new(config.node.cluster, config.trust, inbox.clone());
             runtime.spawn(accept(ports.peers, peers.at_most(peers_max), stop_peers.subscribe()));
             let server = Server { inbox: inbox.clone(), ..server.clone() };
             if let Some(http) = ports.http {
                 runtime.spawn(accept(
                     http,
-                    Admin::new(server.clone(), config.data),
+                    Admin::new(server.clone(), certificates, config.data),
                     stop_clients.subscribe(),
                 ));
             }

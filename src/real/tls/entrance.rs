@@ -38,6 +38,11 @@ impl Entrance {
         self.0.tls.is_some()
     }
 
+    /// See [`Renewed::expiry`].
+    pub async fn expiry(&self) -> Option<u64> {
+        self.0.tls.as_ref()?.expiry().await
+    }
+
     /// Returns whether remote clients must present a certificate.
     pub fn demands_certificate(&self) -> bool {
         self.0.is_strict && self.0.demands_certificate

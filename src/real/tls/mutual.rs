@@ -84,6 +84,11 @@ impl Certificates {
         }
     }
 
+    /// See [`Renewed::expiry`].
+    pub async fn expiry(&self) -> Option<u64> {
+        self.settings.expiry().await
+    }
+
     /// Performs the handshake on an incoming connection. Also returns whether the other end is a peer, so that the
     /// caller can tell a non-peer why it is being rejected.
     pub async fn accept(&self, stream: Stream) -> io::Result<(Transport, bool)> {

@@ -4,6 +4,7 @@ use std::format;
 use std::path::{Path, PathBuf};
 use std::string::String;
 use std::sync::Arc;
+use std::time::Duration;
 use std::vec::Vec;
 use std::{fmt, fs};
 
@@ -254,6 +255,18 @@ impl Credentials {
         let why = outdated(&self.certificate.certificates().ok()?[0], UnixTime::now())?;
         Some(format!("the certificate in {} {why}", self.certificate.path.display()))
     }
+
+    /// Returns when the certificate or one of its intermediates expires, whichever is first, in seconds since 1970.
+    pub fn expiry(&self) -> Option<u64> {
+        // The library reveals a certificate's last valid moment only in the error for a later time.
+        let never = UnixTime::since_unix_epoch(Duration::MAX);
+        let end = |certificate: &CertificateDer<'_>| match objection(certificate, never)? {
+            CertificateError::ExpiredContext { not_after, .. } => Some(not_after.as_secs()),
+            CertificateError::Expired => Some(0),
+            _ => None,
+        };
+        self.certificate.certificates().ok()?.iter().filter_map(end).min()
+    }
 }
 
 /// Returns whether `certificate` was issued for `name`.
@@ -274,19 +287,22 @@ pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<Cli
 
 /// Describes why `certificate` is not valid at `now`, or returns `None` if it is valid.
 fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static str> {
+    match objection(certificate, now)? {
+        // `Expired` stands for a validity period that ends before it begins.
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => Some("has expired"),
+        CertificateError::NotValidYetContext { .. } => Some("is not yet valid"),
+        _ => None,
+    }
+}
+
+/// Returns the first error from verifying `certificate` at `now`. Verification checks the validity period first. A
+/// certificate that passes this check then fails a later one, because there is no trust anchor.
+fn objection(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<CertificateError> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    // Verification checks the validity period first. A certificate that passes this check is then rejected for lack of
-    // a trust anchor, but this function ignores that error.
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {
-        // `Expired` stands for a validity period that ends before it begins.
-        Err(Error::InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. },
-        )) => Some("has expired"),
-        Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
-            Some("is not yet valid")
-        }
+        Err(Error::InvalidCertificate(error)) => Some(error),
         _ => None,
     }
 }

@@ -75,6 +75,17 @@ impl<S: Settings> Renewed<S> {
         Ok(spawn_blocking(move || work(loaded.settings())).await?)
     }
 
+    /// Returns the [expiry](Credentials::expiry) of the certificate that a new connection would receive.
+    pub async fn expiry(&self) -> Option<u64> {
+        let mut loaded = self.loaded.clone().lock_owned().await;
+        let look = move || {
+            // Without new connections, nothing else would notice a renewal.
+            loaded.settings();
+            loaded.in_use.expiry()
+        };
+        spawn_blocking(look).await.ok()?
+    }
+
     /// Completes the handshake initiated by the other end.
     pub async fn accept(&self, stream: Stream) -> io::Result<Transport> {
         let network = network_of(stream.peer_addr()?.ip());
