@@ -145,7 +145,8 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
         run.retain(|key, _| key != "epilogue" || ["epilogue", "panic"].contains(&failure.check.as_str()));
     }
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
-    expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
+    // An expected value depends on every write and on the last read, so it would keep the search from removing them.
+    expect.retain(|key, _| !DEMONSTRATIONS.contains(&key) && key != "last_read");
     expect.retain(|key, _| LIMITS.iter().all(|&(limit, check)| limit != key || check == failure.check));
     expect.retain(|key, _| !["cleanup", "endurance"].contains(&key) || key == failure.check);
     if let Some(holds) = expect.get_mut("holds").and_then(Value::as_array_mut) {
@@ -246,7 +247,7 @@ mod tests {
     #[test]
     fn a_plan_keeps_only_the_limits_of_the_failed_check() {
         let text = "[cluster]\nnodes = 1\n[run]\nduration = '1s'\n[clients]\ncount = 1\nkeys = 1\n\
-            [expect]\nfailures = 3\nnever = ['member_down']\nserved = { from = '500ms' }";
+            [expect]\nfailures = 3\nnever = ['member_down']\nserved = { from = '500ms' }\nlast_read.k0 = ['1']";
         let scenario = Scenario::read(text, "limits").expect("a scenario");
         let ended = run::run(Arc::new(scenario.clone()), 1, false, &mut |_| {});
         for (check, kept) in [("availability", "failures idle"), ("never", "idle never"), ("durable", "idle")]
