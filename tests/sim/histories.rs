@@ -13,6 +13,8 @@ use kvsim::sim::judge::ghost::Ghost;
 use kvsim::sim::judge::history::read;
 use kvsim::sim::scenario::CLUSTER;
 
+use crate::command::{Folder, code, json, kvsim};
+
 /// Returns the words after `# title: `, or an empty set if the only word is `nothing`.
 fn stated<'a>(text: &'a str, title: &str) -> BTreeSet<&'a str> {
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("# {title}: ")));
@@ -43,4 +45,22 @@ fn each_small_history_produces_its_expected_result() {
         count += 1;
     }
     assert!(count > 15, "only {count} histories");
+}
+
+#[test]
+fn a_stale_read_of_a_strong_key_fails_the_check_command() {
+    let folder = Folder::new("strong-history");
+    let path = folder.0.join("history.jsonl");
+    let line = |op: &str, value: Option<&str>, start: u64| {
+        serde_json::json!({
+            "client": 0, "op": op, "key": "strong:a", "strong": true, "value": value, "context": null, "node": 1,
+            "start_ns": start, "end_ns": start + 1, "outcome": "ok", "values": [], "context_out": null, "dot": null,
+            "acks": 2, "why": null,
+        })
+    };
+    fs::write(&path, format!("{}\n{}\n", line("put", Some("1"), 1), line("get", None, 3))).expect("a file");
+    let output = kvsim(["check", path.to_str().expect("valid UTF-8"), "--json"]);
+    let object = json(&output);
+    let registers = object["checks"].as_array().and_then(|checks| checks.last()).expect("a check");
+    assert!(code(&output) == 1 && registers["findings"][0]["check"] == "registers", "{object}");
 }

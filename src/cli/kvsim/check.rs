@@ -13,7 +13,7 @@ use crate::base::id::ClusterId;
 use crate::sim::judge::check::guarantee::judge_all;
 use crate::sim::judge::check::judgement::{Held, Judgement};
 use crate::sim::judge::check::recency::Quorums;
-use crate::sim::judge::check::{finding, of_history};
+use crate::sim::judge::check::{finding, linear, of_history};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::history::read;
 use crate::sim::report::json::Found;
@@ -55,7 +55,10 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
         Some(loaded) => Some(Quorums::of_clients(&loaded.scenario)),
         None => Some(Quorums::Overlap),
     };
-    let checks = of_history(cluster, &history, quorums, &Ghost::default());
+    let mut checks = of_history(cluster, &history, quorums, &Ghost::default());
+    if history.iter().any(|operation| operation.is_strong) {
+        checks.push(linear::of_registers(cluster, &history));
+    }
     let guarantees = judge_all(cluster, &history);
     let kept = |judged: &Judgement| {
         judged.held == Held::Holds || promised.clone().all(|one| *one != judged.guarantee)

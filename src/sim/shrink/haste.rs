@@ -18,7 +18,7 @@ use crate::sim::scenario::verdict::Verdict;
 /// The failures that can occur in a copy of the recovered cluster.
 const AFTER_RECOVERY: [&str; 5] = ["service", "cleanup", "rest", "epilogue", "panic"];
 /// Checks that examine only what the clients have seen.
-const OF_CLIENTS: [&str; 10] = [
+const OF_CLIENTS: [&str; 11] = [
     "provenance",
     "context",
     "visibility",
@@ -28,6 +28,7 @@ const OF_CLIENTS: [&str; 10] = [
     "recency",
     "results",
     "sequence",
+    "registers",
     "linearizable",
 ];
 /// Checks on the nodes whose findings do not stem from an unfinished recovery.

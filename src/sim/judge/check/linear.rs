@@ -42,7 +42,12 @@ pub fn of_registers(cluster: ClusterId, history: &[Operation]) -> Check {
     let judgement = judge_some(cluster, history, REGISTER_PLACES_MAX, |operation| operation.is_strong);
     let detail = judgement.check.detail.clone();
     match judgement.held {
-        Held::Broken => Check { name: "registers", ..judgement.check },
+        Held::Broken => {
+            // Reports and the shrinker identify a failure by the check that its finding names.
+            let mut check = Check { name: "registers", ..judgement.check };
+            check.findings.iter_mut().for_each(|finding| finding.check = "registers");
+            check
+        }
         _ => Findings::default().conclude("registers", detail),
     }
 }
