@@ -90,3 +90,13 @@ fn replaying_a_saved_failure_reproduces_the_same_run() {
     assert_eq!(complaint.matches("saved ").count(), 1, "{complaint}");
     assert!(folder.0.join("sim-results/regressions/hasty-seed8-liveness.toml").exists());
 }
+
+#[test]
+fn a_regression_that_draws_its_world_replays_the_world_of_its_own_seed() {
+    let folder = Folder::new("drawn-regression");
+    let path = folder.0.join("drawn.toml");
+    fs::write(&path, "draw = 'all'\n[regression]\nseed = 3\nverdict = 'pass'\nstory = 'An example.'\n")
+        .expect("a file");
+    let [run, replayed] = ["run", "replay"].map(|verb| json(&kvsim([verb, text(&path), "--json"])));
+    assert_eq!(replayed["run"]["trace_hash"], run["trace_hash"]);
+}

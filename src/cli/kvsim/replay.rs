@@ -40,7 +40,7 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
                 path.display()
             ));
         };
-        regressions.push((loaded, regression));
+        regressions.push((loaded.for_seed(regression.seed)?.into_owned(), regression));
     }
     let failed = replay_all(&regressions, typed.json);
     if !typed.json {
