@@ -1,7 +1,11 @@
 //! Tests for `kvsim explain` and `kvsim debug`.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -120,6 +124,18 @@ fn quit_ends_a_list_of_commands() {
 }
 
 #[test]
+fn a_script_gets_each_answer_before_its_input_ends() {
+    let mut debugger = command(["debug", FAILURE, "--seed", "1", "--json"]);
+    let mut child = debugger.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+    let (output, (sender, answers)) = (child.stdout.take().expect("a pipe"), mpsc::channel());
+    thread::spawn(move || sender.send(BufReader::new(output).lines().next()));
+    writeln!(child.stdin.as_mut().expect("a pipe"), "next").expect("the debugger reads its input");
+    let answer = answers.recv_timeout(Duration::from_secs(60));
+    // `wait` closes the debugger's input.
+    assert!(child.wait().expect("it ends").success() && matches!(answer, Ok(Some(Ok(_)))), "{answer:?}");
+}
+
+#[test]
 fn repeating_since_visits_earlier_occurrences() {
     let told = debug(LIGHT, "42", "goto 6s; since fact member_down; since fact member_down");
     let moments: Vec<u64> =
@@ -139,6 +155,7 @@ fn the_debugger_explains_why_a_command_fails() {
         ("goto yesterday", "expected #120, 1.5s or end"),
         ("since n1 down n2", "this has not happened before"),
         ("diff", "expected one or two moments"),
+        ("back -9223372036854775808", "expected a number from 0 upwards"),
         ("why op 0", "numbered from 1"),
         ("undo", "there is no change to undo"),
         ("goto end; omit", "the run has ended"),

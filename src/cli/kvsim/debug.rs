@@ -1,6 +1,6 @@
 //! `kvsim debug`: an interactive prompt for stepping forwards and backwards through a run.
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::string::{String, ToString};
 use std::sync::atomic::Ordering;
 use std::vec::Vec;
@@ -44,34 +44,38 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
     if typed.execute.is_empty() && io::stdin().is_terminal() {
         return prompt(&mut debugger).map(|()| 0).map_err(|error| format!("kvsim: {error}"));
     }
-    let mut lines: Vec<String> = typed.execute.clone();
-    if lines.is_empty() {
-        lines = io::stdin()
-            .lock()
-            .lines()
-            .collect::<Result<_, _>>()
-            .map_err(|error| format!("kvsim: {error}"))?;
-    }
-    for command in lines.iter().flat_map(|line| commands(line)).take_while(|command| !is_quit(command)) {
-        let answer = debugger.obey(command);
-        if typed.json {
-            let world = debugger.session.world();
-            let (reply, error) = (answer.as_ref().ok(), answer.as_ref().err());
-            let (event, at_ns) = (world.events(), world.now().0);
-            let object = json!({
-                "command": command, "event": event, "at_ns": at_ns, "address": address::of(&debugger.session),
-                "data": reply.map(|reply| &reply.data), "text": reply.map(|reply| &reply.text), "error": error,
-            });
-            say!("{object}");
-        } else if let Ok(Reply { text, .. }) = &answer {
-            terminal::show(&format!("> {command}\n{text}"));
-        }
-        if let Err(error) = answer {
-            eprintln!("kvsim: {command}: {error}");
-            return Ok(FAILED);
+    // A program may wait for each answer before it sends its next command, so lines are read one at a time.
+    let input = typed.execute.is_empty().then(|| io::stdin().lines());
+    for line in typed.execute.iter().cloned().map(Ok).chain(input.into_iter().flatten()) {
+        for command in commands(&line.map_err(|error| format!("kvsim: {error}"))?) {
+            if is_quit(command) {
+                return Ok(0);
+            }
+            if let Err(error) = execute(&mut debugger, command, typed.json) {
+                eprintln!("kvsim: {command}: {error}");
+                return Ok(FAILED);
+            }
         }
     }
     Ok(0)
+}
+
+/// Runs one command of a script and prints its answer.
+fn execute(debugger: &mut Debugger, command: &str, json: bool) -> Result<(), String> {
+    let answer = debugger.obey(command);
+    if json {
+        let world = debugger.session.world();
+        let (reply, error) = (answer.as_ref().ok(), answer.as_ref().err());
+        let (event, at_ns) = (world.events(), world.now().0);
+        let object = json!({
+            "command": command, "event": event, "at_ns": at_ns, "address": address::of(&debugger.session),
+            "data": reply.map(|reply| &reply.data), "text": reply.map(|reply| &reply.text), "error": error,
+        });
+        say!("{object}");
+    } else if let Ok(Reply { text, .. }) = &answer {
+        terminal::show(&format!("> {command}\n{text}"));
+    }
+    answer.map(drop)
 }
 
 fn commands(line: &str) -> impl Iterator<Item = &str> {

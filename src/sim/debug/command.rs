@@ -92,13 +92,13 @@ impl Debugger {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             [] => Ok(Reply::default()),
-            ["next" | "n"] => self.go_by(1),
+            ["next" | "n"] => self.go_by(1, u64::saturating_add),
             ["next" | "n", name] if name.starts_with('n') => {
                 self.until(Condition::on(node(self.session.world(), name)?))
             }
-            ["next" | "n", count] => self.go_by(number(count)?),
-            ["back" | "b"] => self.go_by(-1),
-            ["back" | "b", count] => self.go_by(-number(count)?),
+            ["next" | "n", count] => self.go_by(number(count)?, u64::saturating_add),
+            ["back" | "b"] => self.go_by(1, u64::saturating_sub),
+            ["back" | "b", count] => self.go_by(number(count)?, u64::saturating_sub),
             ["goto" | "g", place] => {
                 let reply = self.go_to(place)?;
                 self.target = seconds(place).map(|at| (self.session.events(), at));
@@ -119,7 +119,7 @@ impl Debugger {
                 Ok(Reply { text: format!("{command}\n"), data: json!({ "command": command }) })
             }
             ["pending"] => Ok(self.pending(10)),
-            ["pending", count] => Ok(self.pending(number(count)?.unsigned_abs() as usize)),
+            ["pending", count] => Ok(self.pending(number(count)? as usize)),
             ["why", ref question @ ..] => self.why(question),
             ["omit"] => self.change(Edit::Next(Change::Omit)),
             ["delay", by] => {
@@ -127,7 +127,7 @@ impl Debugger {
                 self.change(Edit::Next(Change::Delay(by)))
             }
             ["fault", ..] => self.fault(line.trim_start().trim_start_matches("fault")),
-            ["reseed", salt] => self.change(Edit::Reseed(number(salt)?.unsigned_abs())),
+            ["reseed", salt] => self.change(Edit::Reseed(number(salt)?)),
             ["reboot", name] => self.change(Edit::Reboot(node(self.session.world(), name)?)),
             ["calm"] => self.change(Edit::Calm),
             ["epilogue"] => self.change(Edit::Epilogue),
@@ -178,8 +178,8 @@ impl Debugger {
         }
     }
 
-    fn go_by(&mut self, count: i64) -> Answer {
-        let event = self.session.events().saturating_add_signed(count);
+    fn go_by(&mut self, count: u64, direction: fn(u64, u64) -> u64) -> Answer {
+        let event = direction(self.session.events(), count);
         self.session.go_to(event);
         Ok(self.place())
     }
@@ -283,7 +283,7 @@ impl Debugger {
             }
             [client] if client.starts_with('c') => {
                 let (which, history) = (number(&client[1..])?, self.session.world().history());
-                let last = history.iter().rposition(|operation| i64::from(operation.client) == which);
+                let last = history.iter().rposition(|operation| u64::from(operation.client) == which);
                 let last = last.ok_or_else(|| format!("{client} has not started an operation yet"))?;
                 why::operation(&mut self.session, last, self.width)
             }
@@ -371,8 +371,8 @@ impl Debugger {
     }
 }
 
-fn number(text: &str) -> Result<i64, String> {
-    text.parse().map_err(|_| format!("{text} is not a number"))
+fn number(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("expected a number from 0 upwards, found `{text}`"))
 }
 
 /// Parses a time such as `1.5s` or `300ms`.
