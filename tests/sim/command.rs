@@ -361,6 +361,15 @@ fn invalid_arguments_and_files_cause_exit_code_2_and_an_explanation() {
 }
 
 #[test]
+fn the_result_is_printed_even_if_a_file_cannot_be_written() {
+    for verb in ["run", "explain"] {
+        let output =
+            kvsim([verb, "tests/sim/small-failure.toml", "--seed", "1", "--html", "missing/page.html"]);
+        assert!(code(&output) == 2 && out(&output).starts_with("SAFETY"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let folder = Folder::new("history");
     let target = folder.0.join("out");

@@ -38,16 +38,17 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
             ended.verdict
         ));
     };
+    // The text comes first, so that a file that cannot be written does not waste minutes of reruns.
+    if typed.json {
+        say!("{:#}", explanation.json());
+    } else {
+        terminal::show(&explanation.text());
+    }
     if let Some(path) = &typed.svg {
         fs::write(path, explanation.svg()).map_err(|error| load::complain(path, &error))?;
     }
     if let Some(path) = &typed.html {
         fs::write(path, explanation.html()).map_err(|error| load::complain(path, &error))?;
-    }
-    if typed.json {
-        say!("{:#}", explanation.json());
-    } else {
-        terminal::show(&explanation.text());
     }
     Ok(0)
 }

@@ -38,13 +38,8 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     });
     let setting = loaded.setting(&ended, began);
     bar.finish_and_clear();
-    if let Some(folder) = &typed.out {
-        write(folder, &loaded.text, &ended, &setting).map_err(|error| load::complain(folder, &error))?;
-    }
-    if let Some(path) = &typed.html {
-        let page = page::render(&ended, &setting);
-        fs::write(path, page).map_err(|error| load::complain(path, &error))?;
-    }
+    // A file that cannot be written must not cost the report, which may be the only record of a random seed.
+    let written = write_files(typed, &loaded.text, &ended, &setting);
     let shrinks = typed.shrink && matches!(ended.verdict, Verdict::Safety | Verdict::Liveness);
     // Errors that occur after the run are printed but do not affect the exit code, which must reflect the verdict.
     let complain = |complaint: String| eprintln!("{complaint}");
@@ -60,7 +55,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         let render = if typed.verbose { text::render } else { text::short };
         terminal::show(&render(&ended, &setting));
     }
-    lines.map_or(Ok(()), Lines::end)?;
+    written.and(lines.map_or(Ok(()), Lines::end))?;
     let record = Record::new(&loaded, &ended);
     if typed.check_determinism && ended.verdict != Verdict::Nondeterminism && !typed.json {
         say!("\ndeterministic: the run and its twin matched after every event");
@@ -115,6 +110,17 @@ fn progress_bar(scenario: &Scenario) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {pos}/{len} ms simulated, {elapsed}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(scenario.duration.as_millis()).with_style(style).with_message(scenario.name.0.clone())
+}
+
+/// Writes the files that `--out` and `--html` ask for.
+fn write_files(typed: &Run, scenario: &str, ended: &Ended, setting: &Setting) -> Result<(), String> {
+    if let Some(folder) = &typed.out {
+        write(folder, scenario, ended, setting).map_err(|error| load::complain(folder, &error))?;
+    }
+    if let Some(path) = &typed.html {
+        fs::write(path, page::render(ended, setting)).map_err(|error| load::complain(path, &error))?;
+    }
+    Ok(())
 }
 
 fn write(folder: &Path, scenario: &str, ended: &Ended, setting: &Setting) -> io::Result<()> {
