@@ -285,3 +285,11 @@ fn failures_become_workflow_annotations_and_junit_test_cases() {
     assert_eq!(failure.attribute("type"), Some("vacuous"));
     assert_eq!(failure.text().map(str::trim), Some(format!("kvsim run {} --seed 3", text(&idle)).as_str()));
 }
+
+#[test]
+fn a_scenario_that_is_named_twice_runs_once() {
+    let (folder, path) = (Folder::new("twice"), "tests/sim/small-failure.toml");
+    let (_, told) = sweep(&folder, "results", &[path, path, "--seeds", "0..2", "--json"]);
+    let object: Value = serde_json::from_str(&told).expect("one object");
+    assert!(object["seeds"] == 2 && object["planned"] == 2, "{told}");
+}

@@ -76,8 +76,13 @@ pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8
 
 fn load_all(paths: &[PathBuf], varies: bool) -> Result<Vec<Loaded>, String> {
     let (mut scenarios, mut skipped) = (Vec::new(), SortedMap::<_, usize>::new());
+    let mut seen = SortedSet::new();
     for path in paths {
         let loaded = load::scenario(path)?.varied_if(varies);
+        // Shell patterns may overlap, and the results identify a scenario by its path.
+        if !seen.insert(loaded.path.clone()) {
+            continue;
+        }
         match variation::objection(&loaded.scenario, loaded.regression.as_ref()).filter(|_| varies) {
             Some(reason) => *skipped.entry(reason).or_default() += 1,
             None => scenarios.push(loaded),
