@@ -163,13 +163,17 @@ fn search_with(
     let small = save(runner, &path, text, [&title, &certificate])?;
     let Failure { verdict, check, kind, .. } = shrinker.failure.clone();
     let generated = best.is_generated();
-    let left = if original || generated { small.world.history().len() } else { best.operations() };
+    // A history counts each retry, but a plan does not, so both numbers must come from the same kind of source.
+    let operations = match original || generated {
+        true => [ended, &small].map(|run| run.world.history().len()),
+        false => [&listed, best].map(Plan::operations),
+    };
     let shrunk = Shrunk {
         from,
         verdict: verdict.name(),
         check,
         kind,
-        operations: [ended.world.history().len(), left],
+        operations,
         faults: [listed.faults().len(), best.faults().len()],
         events: [ended.world.events(), small.world.events()],
         choices: small.world.scenario().timing.choices().map(|choices| choices.len()),

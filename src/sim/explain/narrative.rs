@@ -85,6 +85,10 @@ fn sentence(diagram: &Diagram, row: &Row) -> String {
         (Kind::Fault, _) if to.is_empty() => format!("In the cluster: {what}"),
         (Kind::Fault, _) => format!("On {to}: {what}"),
         (Kind::Sync | Kind::Job | Kind::Change, _) if what.is_empty() => return format!("Now {changes}."),
+        // Several timers may fire together, and `what` names only one. The facts say why the data has changed.
+        (Kind::Change, _) if !row.changed.is_empty() && !row.facts.is_empty() => {
+            format!("On {to}, {what} [{}]", row.facts.join(", "))
+        }
         (Kind::Sync | Kind::Job | Kind::Change, _) => format!("On {to}, {what}"),
     };
     match diagram.mark(row) {
@@ -113,6 +117,14 @@ mod tests {
         let story = tell(&Diagram::new(&rows, &SortedMap::from([(7, '*')]), 200));
         let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
         assert_eq!(events, [3, 4, 7].into_iter().chain(191..200).collect::<Vec<u64>>());
+    }
+
+    #[test]
+    fn a_timer_that_changes_data_is_told_with_its_facts() {
+        let mut row = Row::new(1, Instant(1), Kind::Change, "it is time to gossip".into());
+        (row.changed, row.facts) = ([1].into(), ["tombstone_removed"].into());
+        let story = tell(&Diagram::new(&[Row { concerns_key: true, ..row }], &SortedMap::new(), 200));
+        assert!(story[0].text.contains("gossip [tombstone_removed]"), "{}", story[0].text);
     }
 
     #[test]

@@ -309,8 +309,10 @@ fn concerned(world: &World, finding: &Finding) -> SortedSet<usize> {
     });
     let with_first_attempt =
         |index: usize| [index].into_iter().chain(story::first_attempt(world, &history[index]));
+    // A first attempt does not count, because a retry does not contradict it.
+    let is_alone = named.clone().count() < KEPT;
     let mut concerned: SortedSet<usize> = named.flat_map(with_first_attempt).take(SHOWN).collect();
-    if concerned.len() < KEPT {
+    if is_alone {
         let until = finding.at.unwrap_or(Instant(u64::MAX));
         let is_other = |index: &usize| {
             let is_on_key = finding.key.as_ref().is_none_or(|key| history[*index].key == *key);
@@ -322,4 +324,26 @@ fn concerned(world: &World, finding: &Finding) -> SortedSet<usize> {
         concerned.extend(others);
     }
     concerned
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::sim::drive::run::run;
+    use crate::sim::scenario::Scenario;
+
+    #[test]
+    fn a_finding_about_a_retry_also_shows_the_other_operations_on_its_key() {
+        let text = "cluster.nodes = 3\nrun = { duration = '2s', heal_every = '0s' }\n\
+            fault = [{ pause = { at = '900ms', for = '1s', node = 'n3' } }]\n\
+            [clients]\nretry = 1\ntimeout = '100ms'\noperations = [\n\
+            { at = '800ms', client = 0, op = 'get', key = 'k0', node = 'n1' },\n\
+            { at = '1s', client = 1, op = 'del', key = 'k0', node = 'n3', retries = ['n1'] }]";
+        let scenario = Arc::new(Scenario::read(text, "retry").expect("a scenario"));
+        let world = run(scenario, 1, false, &mut |_| {}).world;
+        let finding = Finding::new("example", String::new()).by(&world.history()[2]);
+        assert_eq!(Vec::from_iter(concerned(&world, &finding)), [0, 1, 2]);
+    }
 }
