@@ -57,7 +57,10 @@ impl Problem {
 /// Hides whatever follows a password or a secret in a line, because diagnostics end up in logs. Keeps the length.
 fn masked(line: &str) -> String {
     let lower = line.to_ascii_lowercase();
-    let name = ["password", "secret", "requirepass"].iter().filter_map(|name| lower.find(name)).min();
+    // A misspelled name is a likely reason for the diagnostic.
+    let misspelled = ["pas", "pwd", "secr"].iter().filter_map(|part| lower.split_once('=')?.0.find(part));
+    let names = ["password", "secret", "requirepass"].iter().filter_map(|name| lower.find(name));
+    let name = names.chain(misspelled).min();
     // The line may be in the syntax of another program.
     let value = name.and_then(|name| {
         let end = name + line[name..].find(['=', ':', ' ', '\t'])?;
@@ -177,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_password_is_masked_in_any_syntax() {
-        for start in ["password = ", "password: ", "PASSWORD=", "requirepass "] {
+        for start in ["password = ", "password: ", "PASSWORD=", "requirepass ", "pasword = ", "pwd="] {
             assert_eq!(masked(&format!("{start}ab=c")), format!("{start}****"));
         }
     }
