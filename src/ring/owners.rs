@@ -17,16 +17,15 @@
 //! With three replicas, a node's load relative to its fair share ranges from 0.93 to 1.06 for 10 members, from 0.90 to
 //! 1.12 for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49 slots,
 //! which is too few to balance the load.
-//!
-//! A slot's replicas are found by walking the ring. The walk is long only if one zone has far fewer tokens than the
-//! others. On average, the number of steps is the total number of tokens divided by the number of tokens in the
-//! smallest required zone.
+
+use core::cell::LazyCell;
 
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::limits::SLOTS;
+use crate::base::limits::{PerReplica, SLOTS};
 use crate::ring::layout::Layout;
+use crate::ring::spread::Spread;
 use crate::ring::token::{Token, node_tokens, slot_token, slots_up_to};
 
 /// A virtual node: a token and the index of its member in the layout.
@@ -64,16 +63,11 @@ impl Owners {
         ring.sort_unstable();
         let (spread, width) = (layout.spread(), layout.copies());
         let (mut firsts, mut arcs, mut replicas) = (Vec::new(), Vec::with_capacity(SLOTS.into()), Vec::new());
-        // The slots after the last token wrap around to the first token.
-        let ends = ring.iter().map(|virtual_node| slots_up_to(virtual_node.token)).chain([SLOTS]);
         let mut first = 0;
-        for (from, end) in ends.enumerate() {
+        for (end, nearest) in choices(&ring, &spread).into_iter().rev() {
             while first < end {
                 let (pinned, until) = layout.pins.at(first);
-                let chosen = pinned.map_or_else(
-                    || spread.choose(walk(&ring, from)),
-                    |pinned| pinned.iter().copied().collect(),
-                );
+                let chosen = pinned.unwrap_or(&nearest);
                 assert_eq!(chosen.len(), width, "the walk should find enough members");
                 replicas.extend(chosen.iter().map(|&member| layout.members()[member as usize].node));
                 arcs.resize(end.min(until).into(), firsts.len() as u16);
@@ -101,11 +95,42 @@ impl Owners {
         &self.firsts
     }
 
+    /// Returns a function that gives the members that the ring would choose for a slot under `spread`, without pins.
+    pub fn under(&self, spread: &Spread) -> impl Fn(Slot) -> PerReplica<u32> {
+        let choices = LazyCell::new(move || choices(&self.ring, spread));
+        move |slot| choices[choices.partition_point(|&(end, _)| end > slot.0) - 1].1.clone()
+    }
+
     /// Returns the member indexes in token order, for one clockwise pass around the ring from the position of `slot`. A
     /// member appears once per token.
     pub fn clockwise(&self, slot: Slot) -> impl Iterator<Item = usize> {
         walk(&self.ring, first_after(&self.ring, slot)).map(|member| member as usize)
     }
+}
+
+/// Returns the end of each range of slots between two tokens, and the members that the ring chooses for it, in
+/// descending order.
+///
+/// A walk from each range would pass thousands of tokens if a required zone or host has little capacity. A member that
+/// one walk passes over is also passed over by a walk that begins earlier. Each walk therefore needs only the tokens
+/// before the next range, followed by the members chosen for that range.
+fn choices(ring: &[VirtualNode], spread: &Spread) -> Vec<(u16, PerReplica<u32>)> {
+    let groups = ring.chunk_by(|one, next| slots_up_to(one.token) == slots_up_to(next.token));
+    // The slots after the last token wrap around to the first token.
+    let ranges = groups.map(|tokens| (slots_up_to(tokens[0].token), tokens)).chain([(SLOTS, ring)]);
+    let (mut choices, mut ahead) = (Vec::new(), PerReplica::new());
+    for (end, tokens) in ranges.rev() {
+        let later = core::mem::take(&mut ahead);
+        let members = tokens.iter().map(|virtual_node| virtual_node.member).chain(later.iter().copied());
+        let chosen = spread.choose(members.clone());
+        for member in members {
+            if chosen.contains(&member) && !ahead.contains(&member) {
+                ahead.push(member);
+            }
+        }
+        choices.push((end, chosen));
+    }
+    choices
 }
 
 /// Returns the index of the first token at or after the position of `slot`.
@@ -116,4 +141,40 @@ fn first_after(ring: &[VirtualNode], slot: Slot) -> usize {
 /// Returns the members in token order, for one pass around the ring starting at token index `from`.
 fn walk(ring: &[VirtualNode], from: usize) -> impl Iterator<Item = u32> {
     ring[from..].iter().chain(&ring[..from]).map(|virtual_node| virtual_node.member)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::format;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::base::id::Zone;
+    use crate::base::site::Site;
+    use crate::ring::layout::Member;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn the_replicas_are_those_that_a_full_walk_finds(
+            sites in proptest::collection::vec((0..4, 0..3, 1u16..=4), 1..12),
+            n in 1u8..=7,
+        ) {
+            let member = |(node, (zone, host, capacity)): (u64, (i32, i32, u16))| {
+                let site = Site { zone: Zone(format!("z{zone}").into()), host: Some(format!("h{host}").into()) };
+                Member::new(NodeId(node), site, capacity, 0)
+            };
+            let layout = Layout::new(1, n, (1..).zip(sites).map(member).collect()).expect("valid");
+            let (owners, spread) = (Owners::of(&layout), layout.spread());
+            let choose = owners.under(&spread);
+            for slot in (0..SLOTS).step_by(43).map(Slot) {
+                let chosen = spread.choose(owners.clockwise(slot).map(|member| member as u32));
+                prop_assert_eq!(&choose(slot), &chosen);
+                let nodes: Vec<NodeId> = chosen.iter().map(|&at| layout.members()[at as usize].node).collect();
+                prop_assert_eq!(owners.replicas(slot), &nodes[..]);
+            }
+        }
+    }
 }

@@ -144,13 +144,14 @@ impl Market {
         borders.order();
         borders.dedup();
         let spread = ring.layout().spread().surviving_a_zone();
+        let corrected = ring.under(&spread);
         let lot = |pair: &[u16]| {
-            let walk = || ring.clockwise(Slot(pair[0])).map(|member| member as u32);
             let (old, ring) = (indexes(before, pair[0]), indexes(ring, pair[0]));
-            let new = if spread.allows(&ring) { ring.clone() } else { spread.choose(walk()) };
+            let new = if spread.allows(&ring) { ring.clone() } else { corrected(Slot(pair[0])) };
             Lot { slots: pair[0]..pair[1], old, new, ring }
         };
         let lots = borders.windows(2).map(lot).collect();
+        drop(corrected);
         let market = Market { lots, spread, members: members.len(), moved: 0, goal: 0 };
         let (mut moved, mut necessary) = (0, 0);
         for Turnover { gained, lost } in market.turnovers() {
