@@ -394,9 +394,11 @@ fn succeeded<'a>(
     cards().filter(departs).filter(move |old| cards().any(|new| succeeds(new, old))).map(|old| old.node)
 }
 
-/// Returns whether the `known` cards list `member` at the address in `card`.
+/// Returns whether the `known` cards, which are sorted by node, list `member` at the address in `card`. The proposer
+/// asks this for every member and every spare in each gossip round, so a scan of the cards would be too slow.
 fn has_address(member: &Member, card: &Card, known: &[(&Card, bool)]) -> bool {
-    known.iter().any(|(other, _)| other.node == member.node && other.address == card.address)
+    let at = known.binary_search_by_key(&member.node, |(other, _)| other.node);
+    at.is_ok_and(|at| known[at].0.address == card.address)
 }
 
 /// Copies each member's host from its card into the layout. This step also covers members that are down or behind.
