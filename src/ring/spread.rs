@@ -6,6 +6,10 @@ use crate::base::limits::PerReplica;
 use crate::base::site::Site;
 use crate::base::sorted::SortedMap;
 
+/// The fewest replicas for which [`Spread::surviving_a_zone`] adds a rule. With fewer, a minority is a single replica,
+/// and the ring already prefers distinct zones.
+pub const CAPPED_WIDTH_MIN: usize = 5;
+
 /// The failure domains of a layout. A member is identified by its index in the layout.
 #[derive(PartialEq, Eq)]
 pub struct Spread {
@@ -32,15 +36,20 @@ impl Spread {
         Spread { zones, hosts, width, span: width.min(in_zone.len()), per_zone: width }
     }
 
-    /// Adds the rule that a majority of the replicas survives the loss of any zone, if there are enough hosts for it.
-    /// The ring alone may put three of five replicas into one of three zones.
+    /// Adds the rule that a majority of the replicas survives the loss of any zone. If there are too few zones or hosts
+    /// for that, a zone holds as few replicas as they allow. The ring alone may put three of five replicas into one of
+    /// three zones, or five of six into one of two.
     pub fn surviving_a_zone(self) -> Spread {
-        let (minority, mut hosts) = (self.width.saturating_sub(1) / 2, SortedMap::<u32, usize>::new());
+        if self.width < CAPPED_WIDTH_MIN {
+            return self;
+        }
+        let (minority, mut hosts) = ((self.width - 1) / 2, SortedMap::<u32, usize>::new());
         for (_, &first) in (0..).zip(&self.hosts).filter(|&(member, &first)| member == first) {
             *hosts.entry(self.zones[first as usize]).or_default() += 1;
         }
-        let room: usize = hosts.values().map(|&count| count.min(minority)).sum();
-        Spread { per_zone: if room >= self.width { minority } else { self.width }, ..self }
+        let room = |cap: usize| hosts.values().map(|&count| count.min(cap)).sum::<usize>();
+        let per_zone = (minority..self.width).find(|&cap| room(cap) >= self.width).unwrap_or(self.width);
+        Spread { per_zone, ..self }
     }
 
     /// Returns how many of the `others` are in the zone of `member`.

@@ -5,7 +5,7 @@
 //! keeps a slot that the partner would have held, and the partner holds a slot that the member would have fetched.
 //! Trades change neither the members' loads nor the number of zones per slot.
 //!
-//! Before any trade, pins also correct the slots whose majority would not [survive a zone](Spread::surviving_a_zone).
+//! Before any trade, pins also correct the slots with too many replicas [in one zone](Spread::surviving_a_zone).
 //!
 //! Each change starts again from the ring and stops trading just short of the minimum, so old pins gradually disappear.
 //! Only the proposer of a layout runs this code, so a later version may choose its pins differently.
@@ -22,7 +22,7 @@ use crate::ring::layout::Layout;
 use crate::ring::owners::Owners;
 use crate::ring::pins::{Pin, Pins};
 use crate::ring::placement::Placement;
-use crate::ring::spread::Spread;
+use crate::ring::spread::{CAPPED_WIDTH_MIN, Spread};
 
 mod cycles;
 
@@ -52,8 +52,7 @@ pub fn pinned(mut next: Layout, placement: &Placement, usable: impl Fn(NodeId) -
 
 /// Chooses the pins of a cluster's first layout.
 pub fn pinned_first(mut first: Layout) -> Layout {
-    // With fewer replicas, a minority is a single one, and the ring already prefers distinct zones.
-    if first.copies() >= 5 {
+    if first.copies() >= CAPPED_WIDTH_MIN {
         let ring = Owners::of(&first);
         first.pins = Market::new(&ring, &ring, 0).pins();
     }

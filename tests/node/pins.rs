@@ -231,6 +231,13 @@ fn a_majority_of_five_replicas_survives_any_zone_if_there_are_enough_hosts() {
     assert_eq!(moved(&Owners::of(&nine(3)), &Owners::of(&raised)), 2 * i64::from(SLOTS));
 }
 
+#[test]
+fn two_zones_share_five_or_more_replicas_as_evenly_as_their_hosts_allow() {
+    let raised = |n, members| most_in_a_zone(&changed(&nine(2), n, members));
+    assert_eq!([5, 6, 7].map(|n| raised(n, nine(2).members().to_vec())), [3, 3, 4].map(Some));
+    assert_eq!(raised(6, edited(&nine(2), &[2, 4], Vec::new())), Some(4));
+}
+
 fn with_pins() -> Layout {
     changed(&nine(3), 3, edited(&nine(3), &[1], vec![member(1, 2, 1)]))
 }
