@@ -13,7 +13,6 @@ use crate::sim::drive::heal;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::scenario::Scenario;
-use crate::sim::shrink::attempt::Seen;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::event::Event;
 use crate::sim::world::{Change, World};
@@ -36,9 +35,14 @@ impl Trial {
         self.run(&mut |world| apply(&mut change, world))
     }
 
+    /// Returns whether a rerun has the failure. A change that only adds another failure has not prevented this one.
+    fn fails_alike(&self, ended: &Ended) -> bool {
+        Failure::all(ended).iter().any(|(found, _)| *found == self.failure)
+    }
+
     /// Returns whether the run still fails in the same way when `event` is changed.
     pub fn fails_despite(&self, event: u64, change: Change) -> bool {
-        Seen::of(&self.changed(event, change), &self.failure).is_some()
+        self.fails_alike(&self.changed(event, change))
     }
 
     /// Returns whether the run still fails in the same way when every frame described by `what` is dropped from event
@@ -54,7 +58,7 @@ impl Trial {
                 world.change_next(Change::Omit);
             }
         });
-        Seen::of(&ended, &self.failure).is_some()
+        self.fails_alike(&ended)
     }
 
     /// Reruns the simulation with at most one event changed and records the result. If the failure occurs in a healed
