@@ -22,9 +22,10 @@
 //! **A gained slot** needs data from fewer replicas. A majority of the replicas under each older layout is enough: any
 //! two majorities overlap, so the fetched data includes every write that a majority acknowledged. A replica with damage
 //! in the slot does not count. The node also queries every other reachable replica. It always waits for a departing
-//! replica unless that replica has been declared lost: with W = 1, the departing replica may have the only copy of a
-//! write. A replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes
-//! that do not have this layout, so a write cannot miss the transfer by reaching only the old replicas.
+//! replica, unless that replica has been declared lost and has not returned: with W = 1, the departing replica may have
+//! the only copy of a write. A replica sends data only after it has adopted the new layout. From then on, it rejects
+//! requests from nodes that do not have this layout, so a write cannot miss the transfer by reaching only the old
+//! replicas.
 //!
 //! Limitations: the node does not wait for data that other replicas cannot send because their own disks are corrupt or
 //! lost, and it waits only an hour for their read errors to pass. Its floor leaves out such slots until the next sweep,
@@ -439,14 +440,17 @@ impl RebuildTask {
         let me = ctx.me();
         let has_sent = |node: NodeId| node == me || self.transfer.compared().has_sent_whole(node, slot);
         let is_lost = |node: NodeId| placement.layout().is_lost(node);
-        let is_dispensable = |node: NodeId| {
-            is_lost(node)
-                || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
-                || (self.failing.contains(&node) && self.transfer.compared().has_sent(node, slot))
-        };
         // A node may have returned since it was given up, and a late abort can leave it with the only copy of a slot.
         let is_sending = |&node: &NodeId| {
             !self.transfer.compared().has_sent(node, slot) && !self.transfer.is_absent(node, ctx)
+        };
+        // A lost node that reports the newest layout has returned, and may have the only copy of a write. A node that
+        // has just been replaced may not be suspected yet, but it never reports that layout.
+        let is_back = |node: NodeId| ctx.view.standing(node).whole == placement.id() && is_sending(&node);
+        let is_dispensable = |node: NodeId| {
+            (is_lost(node) && !is_back(node))
+                || (placement.keeps(node, slot) && self.transfer.is_absent(node, ctx))
+                || (self.failing.contains(&node) && self.transfer.compared().has_sent(node, slot))
         };
         let is_enough = |set: &[NodeId]| {
             let left = || set.iter().copied().filter(|&node| !is_lost(node));
