@@ -175,8 +175,8 @@ impl ReadTally {
             let is_spare =
                 seat & !self.failed != 0 && matches!(state, KeeperState::Asked | KeeperState::Answered);
             if is_spare && self.is_hopeless() {
-                let lost =
-                    self.vacant().map(|node| self.replicas.bit(node)).find(|bit| bit & self.failed != 0);
+                let counted = self.vacant().filter(|&node| self.seat_counts(node));
+                let lost = counted.map(|node| self.replicas.bit(node)).find(|bit| bit & self.failed != 0);
                 self.keepers[at].seat = lost.unwrap_or(seat);
             }
         }

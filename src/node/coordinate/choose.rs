@@ -138,8 +138,8 @@ pub fn hand_back(
     let (replicas, demands) = (route.replicas(), all_write_demands(route, consistency)?);
     let is_prompt = |node| ctx.is_prompt(node) && !(abstains && node == ctx.me());
     let Some(mut short) = shortfall(&demands, |_| replicas.mask(is_prompt)) else { return Ok(()) };
-    let absent: PerReplica<NodeId> =
-        replicas.nodes().iter().copied().filter(|&node| !is_prompt(node)).collect();
+    let needs_stand_in = |&node: &NodeId| !is_prompt(node) && replicas.seat_counts(node, &demands);
+    let absent: PerReplica<NodeId> = replicas.nodes().iter().copied().filter(needs_stand_in).collect();
     let stand_ins = preference::stand_ins(route.placement, route.slot, is_prompt, &absent);
     let seats = replicas.mask(|node| is_prompt(node) || stand_ins.iter().any(|pair| pair.1 == node));
     if consistency.sloppy && shortfall(&demands, |_| seats).is_none() {

@@ -120,12 +120,13 @@ pub fn slots_served(look: Look, me: NodeId) -> u32 {
 
 /// Returns whether the live nodes can serve a request.
 fn is_served(look: Look, route: &Route, consistency: &Consistency) -> bool {
+    let Ok(demands) = all_write_demands(route, consistency) else { return false };
     let replicas = route.replicas();
     let usable = replicas.mask(|node| look.reaches(node));
     let absent = replicas.nodes().iter().copied().filter(|&node| consistency.sloppy && !look.reaches(node));
-    let absent: PerReplica<_> = absent.collect();
+    let absent: PerReplica<_> = absent.filter(|&node| replicas.seat_counts(node, &demands)).collect();
     let seats = stand_ins(route.placement, route.slot, |node| look.reaches(node), &absent);
     let filled = usable | replicas.mask(|node| seats.iter().any(|&(_, replica)| replica == node));
     let have = |knob| if knob == Knob::W { filled } else { usable };
-    all_write_demands(route, consistency).is_ok_and(|demands| shortfall(&demands, have).is_none())
+    shortfall(&demands, have).is_none()
 }
