@@ -49,6 +49,8 @@ pub struct ClusterLoad {
     /// The total load across all members.
     pub busy: usize,
     pub fill: usize,
+    /// The highest disk usage of any member.
+    pub fullest: usize,
     /// The part of `busy` that more members would not relieve: the [excess](Load::excess) on the replicas of hot slots.
     pub hot: usize,
     /// The minimum number of members required by the replica count and the zones.
@@ -63,14 +65,16 @@ impl ClusterLoad {
     /// Returns the desired cluster size for this load. In one step, a cluster can at most double in size or shrink by
     /// one member.
     pub fn wanted(self) -> usize {
-        let ClusterLoad { members, busy, fill, hot, least, is_disturbed, is_paused } = self;
+        let ClusterLoad { members, busy, fill, fullest, hot, least, is_disturbed, is_paused } = self;
         let (divisible, fewer) = (busy.saturating_sub(hot), members.saturating_sub(1));
         let is_strained = divisible > BUSY * members || fill > FULL * members;
+        // Every member fetches a share of the leaver's data, and the change waits for one that runs out of space.
+        let has_room = fullest * members <= FULL * fewer;
         if is_paused {
             members
         } else if is_strained && !is_disturbed || fill > URGENT * members {
             divisible.max(fill).div_ceil(TARGET).min(2 * members)
-        } else if busy.max(fill) < IDLE * fewer && fewer >= least && !is_disturbed {
+        } else if busy.max(fill) < IDLE * fewer && fewer >= least && has_room && !is_disturbed {
             fewer
         } else {
             members
@@ -149,6 +153,8 @@ mod tests {
             (load(5, 40, 0), 5),
             (load(5, 0, 40), 5),
             (load(5, 39, 39), 4),
+            (ClusterLoad { fullest: 64, ..load(5, 0, 30) }, 4),
+            (ClusterLoad { fullest: 65, ..load(5, 0, 30) }, 5),
             (load(3, 0, 0), 3),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 0) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 100, 90) }, 5),

@@ -81,9 +81,7 @@ impl Scaling {
         let wanted = self.trend.follow(sizes, config.grow_after, config.shrink_after, env.now.mono);
         // A single lost frame causes a hint, so hints postpone a shrink without restarting its wait. They do not
         // prevent growth, because overload itself produces them.
-        // A full member postpones it too, because the change would wait for that member to fetch its share.
-        let has_space = placement.layout().nodes().all(|node| view.standing(node).load.has_space());
-        let least = if has_hints(placement, view) || !has_space { load.members } else { 0 };
+        let least = if has_hints(placement, view) { load.members } else { 0 };
         self.wanted = (placement.id(), wanted.max(least));
     }
 
@@ -216,7 +214,8 @@ impl Scaling {
         placement: &Placement,
         view: &ClusterView,
     ) -> ClusterLoad {
-        let (mut total, mut reports) = (ClusterLoad { members: 0, busy: 0, fill: 0, hot: 0, ..state }, 0);
+        let (mut total, mut reports) =
+            (ClusterLoad { members: 0, busy: 0, fill: 0, fullest: 0, hot: 0, ..state }, 0);
         for member in
             placement.layout().members().iter().filter(|it| zone.is_none_or(|zone| it.site.zone == *zone))
         {
@@ -225,6 +224,7 @@ impl Scaling {
             total.members += 1;
             total.busy += usize::from(standing.load.busy);
             total.fill += usize::from(standing.load.fill);
+            total.fullest = total.fullest.max(standing.load.fill.into());
             if self.hot_slots().any(|slot| placement.owns(member.node, slot)) {
                 total.hot += standing.load.excess();
             }
