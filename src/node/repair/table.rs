@@ -31,7 +31,8 @@
 //!   will fetch that slot again. The rebuild cannot store a damaged key, so two such nodes would wait for each other.
 //!
 //! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
-//! cannot serve the damaged keys.
+//! cannot serve the damaged keys. If one source both gains and gives up slots in a change that ends during the repair,
+//! the repair can miss a write that has just moved, until Merkle repair delivers it.
 
 use alloc::vec::Vec;
 
@@ -334,8 +335,12 @@ impl TableRepairTask {
         (self.layout, self.oldest) == (placement.id().number(), placement.history().versions().1)
     }
 
+    /// Requests the next page from `node`. A source that fetches slots comes after the others. Otherwise, it could
+    /// answer before it has a slot's data, and the old replica could answer after it has given up the slot.
     fn ask(&self, node: NodeId, ctx: &mut Context) {
-        if let Some(part) = self.refetch.question(node) {
+        let fetches = |node| ctx.placement.is_some_and(|placement| placement.slots_to_fetch(node) > 0);
+        let has_turn = !fetches(node) || self.refetch.open().all(fetches);
+        if let Some(part) = self.refetch.question(node).filter(|_| has_turn) {
             ctx.send_tagged(node, self.tag, Exchange::Refetch { layout: self.layout, part });
         }
     }
