@@ -4,6 +4,8 @@ use std::sync::{PoisonError, RwLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::vec::Vec;
 
+use rustix::time::{ClockId, clock_gettime};
+
 use crate::base::time::{Instant, Now, WallTime};
 use crate::node::clocks::ClockCorrection;
 
@@ -11,6 +13,13 @@ use crate::node::clocks::ClockCorrection;
 const EARLIEST: WallTime = WallTime(1_735_689_600_000_000_000);
 pub const UNSET: &str = "the system clock shows a date before 2025, which would corrupt expiry times: \
     set the clock, or wait for NTP";
+
+/// A monotonic clock that keeps running while the machine is suspended, unlike [`std::time::Instant`]. Otherwise, a
+/// node that resumes would carry on with writes whose deadlines have long passed, and could erase later writes.
+#[cfg(target_os = "linux")]
+const MONOTONIC: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const MONOTONIC: ClockId = ClockId::Monotonic;
 
 /// The clocks of the members that have a correction. Like the system clock, a correction applies to the whole process.
 static CORRECTED: RwLock<Vec<Clock>> = RwLock::new(Vec::new());
@@ -23,14 +32,14 @@ pub fn is_set() -> bool {
 /// The node's wall clock and monotonic clock. The monotonic clock starts at zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    anchor: std::time::Instant,
+    anchor: Instant,
     published: Option<ClockCorrection>,
 }
 
 impl Clock {
     /// Starts the monotonic clock.
     pub fn start() -> Clock {
-        Clock { anchor: std::time::Instant::now(), published: None }
+        Clock { anchor: since_boot(), published: None }
     }
 
     pub fn now(&self) -> Now {
@@ -47,7 +56,7 @@ impl Clock {
     }
 
     pub fn mono(&self) -> Instant {
-        Instant(u64::try_from(self.anchor.elapsed().as_nanos()).unwrap_or(u64::MAX))
+        Instant::ZERO + since_boot().since(self.anchor)
     }
 
     /// Returns the time until `deadline`, or zero if the deadline has passed.
@@ -60,6 +69,11 @@ impl Clock {
 pub fn wall() -> WallTime {
     let all = CORRECTED.read().unwrap_or_else(PoisonError::into_inner);
     all.iter().find_map(|clock| clock.published?.apply(clock.now())).unwrap_or_else(system_time)
+}
+
+fn since_boot() -> Instant {
+    let since = std::time::Duration::try_from(clock_gettime(MONOTONIC)).unwrap_or_default();
+    Instant(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
 /// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date.
@@ -79,5 +93,13 @@ mod tests {
         assert_eq!(clock.until(Instant::ZERO), std::time::Duration::ZERO);
         let left = clock.until(clock.mono() + Duration::from_secs(60));
         assert!(left > std::time::Duration::from_secs(50) && left <= std::time::Duration::from_secs(60));
+    }
+
+    #[test]
+    fn the_monotonic_clock_follows_the_passing_time() {
+        let clock = Clock::start();
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        let passed = clock.mono().since(Instant::ZERO);
+        assert!(passed >= Duration::from_millis(20) && passed < Duration::from_secs(60), "{passed}");
     }
 }
