@@ -147,7 +147,8 @@ struct Restore {
     /// cluster, pass the same number on every node. `kvnode backup` prints the number.
     #[arg(long, value_name = "NUMBER")]
     layout: Option<u32>,
-    /// Confirm that no other node has newer data. Required if the backup was taken while this node was alone.
+    /// Confirm that no other node has newer data, so that this node need not wait for one. Required if the backup was
+    /// taken while this node was alone.
     #[arg(long)]
     whole_cluster: bool,
     /// Accept damaged tables. The node serves all keys that the damage does not affect.

@@ -83,6 +83,7 @@ impl Shared {
             now,
             uncorrected: env.now,
             waited: env.waited,
+            awaits_members: env.awaits_members,
             disk,
             out,
         }
@@ -115,6 +116,8 @@ pub struct Context<'a> {
     pub uncorrected: Now,
     /// How long the step's input has waited in the driver's queue.
     pub waited: Duration,
+    /// See [`Env::awaits_members`].
+    pub awaits_members: bool,
     pub disk: &'a mut dyn Disk,
     pub out: &'a mut Outbox,
 }

@@ -72,6 +72,9 @@ pub struct Env<'a> {
     pub is_followed: bool,
     /// How long the input has waited in the driver's queue.
     pub waited: Duration,
+    /// Whether the node has just been restored from a backup, and members that it does not know may yet contact it. If
+    /// so, it holds up sweeps and proposes no automatic layout changes, because both would discard those members' data.
+    pub awaits_members: bool,
 }
 
 impl<'a> Env<'a> {
@@ -84,6 +87,7 @@ impl<'a> Env<'a> {
             usage: Usage::default(),
             is_followed: false,
             waited: Duration::ZERO,
+            awaits_members: false,
         }
     }
 

@@ -326,6 +326,9 @@ pub fn propose(
         env.out.facts.extend((cluster.layout() == history.id()).then_some(Fact::LayoutForced));
     }
     cluster.weigh_load(shared, env);
+    if env.awaits_members && !cluster.has_orders() {
+        return Ok(());
+    }
     let is_silent = |node, life| shared.responses.is_silent(node, life, env.now.mono);
     let messages = cluster.propose(&shared.identity, &shared.config, &is_silent);
     // The voters learn of a pause along with the change, because this node may stop right after the decision.

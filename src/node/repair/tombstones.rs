@@ -218,7 +218,7 @@ impl Sweep {
         }
         self.note_wait(ctx);
         self.leavers.round(&mut replica.store, ctx);
-        let Some(placement) = ctx.settled_placement() else {
+        let Some(placement) = ctx.settled_placement().filter(|_| !ctx.awaits_members) else {
             return;
         };
         let least = self.least(placement, ctx);

@@ -91,6 +91,7 @@ impl Member {
         let loads = inbox.clone();
         let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
         let disk = Impatient::spawn(disk)?;
+        let quarantine = Quarantine::open(&config.data, node.look(), clock.mono())?;
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,
@@ -112,7 +113,7 @@ impl Member {
             counters: Counters::default(),
             callers: Callers::default(),
             founding: None,
-            quarantine: Quarantine::open(&config.data)?,
+            quarantine,
             gauges: Gauges::spawn(config.data.clone(), seat.idle.clone(), readers)?,
             parked: Parked::new(&config.node),
             forwards_ended: None,

@@ -209,6 +209,7 @@ impl Owner {
             let Some(input) = self.admit(Input::Client { tag, request, wants_context }) else { continue };
             let mut env =
                 Env { is_followed: true, usage, waited, ..Env::new(now, &mut self.disk, &mut self.out) };
+            env.awaits_members = self.quarantine.awaits_members(self.node.look(), now.mono);
             self.node.step(input, &mut env);
             // The next step may change the sender details, so frames must be sent before that step.
             if !self.out.sends.is_empty() && self.execute().is_some() {
@@ -362,6 +363,7 @@ impl Owner {
         let mut env =
             Env { is_followed, waited, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
         env.usage = self.gauges.read(env.now.mono, self.outlet.refused());
+        env.awaits_members = self.quarantine.awaits_members(self.node.look(), env.now.mono);
         self.counters.stall.watch(env.now.mono);
         self.node.step(input, &mut env);
         self.drain()

@@ -10,11 +10,14 @@
 //!
 //! The one exception is a lone founder, if the backup's cluster has other members. It is taken for the first seed
 //! without its data, and it yields.
+//!
+//! The marker also makes the node [wait for members](Quarantine::awaits_members) that have joined since the backup. The
+//! node cannot ask them, because it does not know them, but they keep trying to reach it.
 
 use std::boxed::Box;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use tracing::{info, warn};
@@ -26,6 +29,7 @@ use crate::node::look::Look;
 use crate::node::message::Message;
 use crate::node::outbox::{Send, Target};
 use crate::node::wire::Sender;
+use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 
 /// The marker's name. Older builds refuse a directory with unknown entries, but accept any name with this prefix.
@@ -33,6 +37,11 @@ pub const MARKER: &str = "member-restored";
 /// The number of gossip rounds for which the quarantine outlasts the first contact with the node's own cluster. Two
 /// restored nodes may meet each other before either meets the wrong cluster.
 const ROUNDS: u64 = 30;
+/// The content of the marker, unless the operator has confirmed that no other node has newer data.
+const MAY_HAVE_GROWN: &[u8] = b"other members may have joined since the backup\n";
+/// The number of gossip rounds for which a restored node waits for such members. A running member needs a few rounds to
+/// reconnect, and longer if it has cached an old IP address. The wait must not outlast [`ROUNDS`].
+const WAIT_ROUNDS: u64 = 30;
 /// How long another cluster has to show that it consists of a lone founder.
 const PATIENCE: Duration = Duration::from_millis(5_000);
 
@@ -67,18 +76,43 @@ pub struct Quarantine {
     asked: Option<Instant>,
     /// The founding ID of a first seed that has founded anew.
     excused: Option<u32>,
+    /// The layout with which the node started and the end of its wait, if it waits for newer members.
+    wait: Option<(LayoutId, Instant)>,
 }
 
 /// Durably marks a member's directory as restored.
-pub fn mark(folder: &Path) -> io::Result<()> {
-    File::create(folder.join(MARKER))?.sync_all()?;
+pub fn mark(folder: &Path, is_whole_cluster: bool) -> io::Result<()> {
+    let mut marker = File::create(folder.join(MARKER))?;
+    if !is_whole_cluster {
+        marker.write_all(MAY_HAVE_GROWN)?;
+    }
+    marker.sync_all()?;
     File::open(folder)?.sync_all()
 }
 
 impl Quarantine {
-    pub fn open(folder: &Path) -> io::Result<Quarantine> {
+    pub fn open(folder: &Path, look: Look, now: Instant) -> io::Result<Quarantine> {
         let marker = folder.join(MARKER);
-        Ok(Quarantine { marker: marker.try_exists()?.then_some(marker), ..Quarantine::default() })
+        if !marker.try_exists()? {
+            return Ok(Quarantine::default());
+        }
+        let may_have_grown = marker.metadata()?.len() > 0;
+        let span = look.config().gossip_every.saturating_mul(WAIT_ROUNDS);
+        let wait = look.placement().filter(|_| may_have_grown).map(|own| (own.id(), now + span));
+        if wait.is_some() {
+            info!(
+                "this restored node waits up to {span} for members that have joined since its backup; until then, it \
+                 may be unable to vote on strong keys"
+            );
+        }
+        Ok(Quarantine { marker: Some(marker), wait, ..Quarantine::default() })
+    }
+
+    /// Returns whether the node still waits for members that have joined since the backup. A newer layout ends the
+    /// wait: it lists those members, or else it comes from an operator or from a node whose own wait is over.
+    pub fn awaits_members(&self, look: Look, now: Instant) -> bool {
+        let is_in_force = |layout| look.placement().is_some_and(|own| own.id() == layout);
+        self.wait.is_some_and(|(layout, end)| now < end && is_in_force(layout))
     }
 
     pub fn is_active(&self) -> bool {

@@ -68,7 +68,7 @@ pub fn run(
         copy(backup, target)?;
         inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
         verify(target, salvages, UNUSABLE)?;
-        quarantine::mark(target).map_err(|cause| error(cause.kind(), target, cause))?;
+        quarantine::mark(target, is_whole_cluster).map_err(|cause| error(cause.kind(), target, cause))?;
     }
     // The identities are written last, ending with the first member's. A process cannot start without the first
     // member's identity, so it can never start from an incomplete copy.
