@@ -102,8 +102,11 @@ impl Keys {
         Claim { hash: key.map(|key| self.each.hasher().hash_one(key)), writes }
     }
 
-    pub fn claims(&self, touches: &[Touch]) -> Claims {
-        touches.iter().map(|touch| self.claim(touch.key(), touch.writes)).collect()
+    /// Returns the claims of a task. A task that `reads_late` claims the keys that it reads as if it wrote them.
+    /// Otherwise, a later read would overtake it and could return an older value.
+    pub fn claims(&self, touches: &[Touch], reads_late: bool) -> Claims {
+        let is_exclusive = |touch: &Touch| touch.writes || reads_late && touch.key.is_some();
+        touches.iter().map(|touch| self.claim(touch.key(), is_exclusive(touch))).collect()
     }
 
     /// Returns whether a command with the given `claims` must wait, either because one of its keys is being written or

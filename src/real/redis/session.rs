@@ -231,7 +231,7 @@ impl Session {
         let claims = match &action {
             _ if self.transaction.is_some() => Claims::new(),
             Action::Ask { requests, .. } => self.claims(requests),
-            Action::Task(task) => self.keys.claims(&task.touches),
+            Action::Task(task) => self.keys.claims(&task.touches, task.reads_late()),
             _ => Claims::new(),
         };
         if !self.keys.conflict(&claims) && !self.deferred.conflict(&claims) {
@@ -564,7 +564,7 @@ impl Session {
             }
             (Step::Exec, Some(transaction)) => {
                 let touches = transaction.touches(&self.watches);
-                if !self.has_room(weight(&touches)) || self.keys.conflict(&self.keys.claims(&touches)) {
+                if !self.has_room(weight(&touches)) || self.keys.conflict(&self.keys.claims(&touches, true)) {
                     return false;
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
@@ -613,7 +613,7 @@ impl Session {
             return self.ask_in_background(Action::Ask { requests, shape, full });
         };
         let claims = self.claims(&requests);
-        if !self.reserve(&claims) {
+        if !self.reserve(&claims, claims.iter().filter(|claim| claim.writes).count()) {
             return false;
         }
         let mut form = Form { shape, full, inherited: Options::default() };
@@ -654,8 +654,9 @@ impl Session {
     /// Starts a task that must first lock `lanes`. The lanes are shared with tasks on other connections.
     fn run_in(&mut self, lanes: BTreeSet<Lane>, mut task: Task) -> bool {
         let touches = core::mem::take(&mut task.touches);
-        let claims = self.keys.claims(&touches);
-        if !self.has_room(weight(&touches)) || !self.reserve(&claims) {
+        let claims = self.keys.claims(&touches, task.reads_late());
+        let writes = touches.iter().filter(|touch| touch.writes).count();
+        if !self.has_room(weight(&touches)) || !self.reserve(&claims, writes) {
             return false;
         }
         self.touched += weight(&touches);
@@ -700,13 +701,12 @@ impl Session {
         !self.waits_for_all
     }
 
-    /// Reserves a command's keys. Returns false if the command must wait for an earlier command.
-    fn reserve(&mut self, claims: &[Claim]) -> bool {
+    /// Reserves a command's keys and counts its `writes`. Returns false if it must wait for an earlier command.
+    fn reserve(&mut self, claims: &[Claim], writes: usize) -> bool {
         if self.keys.conflict(claims) {
             return false;
         }
         self.keys.begin(claims);
-        let writes = claims.iter().filter(|claim| claim.writes).count();
         self.writes = self.writes.saturating_add(writes as u32);
         true
     }

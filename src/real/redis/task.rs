@@ -17,7 +17,7 @@ pub type Steps = Box<dyn FnOnce(Handle) -> Running + Send>;
 type Running = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 
 /// A multi-step command, which runs in the background. Like any other command, a task blocks a later command on the
-/// same key unless both are reads.
+/// same key unless both are reads. A task that [reads late](Task::reads_late) blocks reads too.
 pub struct Task {
     pub touches: Vec<Touch>,
     /// The kind of command, or `None` if the command takes no options. The kind determines which options are accepted.
@@ -37,6 +37,11 @@ impl Task {
     {
         let steps = Box::new(move |handle| -> Running { Box::pin(steps(handle)) });
         Task { touches, taker: taker.into(), options: Options::default(), steps }
+    }
+
+    /// Returns whether the task may wait for a turn or run other steps before it reads a key.
+    pub fn reads_late(&self) -> bool {
+        !matches!(self.taker, Some(Taker::Gets))
     }
 
     /// Calls the task's function at once, and returns a future that runs the steps and yields the reply.

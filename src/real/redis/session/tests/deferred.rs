@@ -47,6 +47,20 @@ async fn commands_that_affect_other_commands_keep_their_order() {
     }
 }
 
+#[tokio::test]
+async fn a_read_does_not_overtake_a_command_that_reads_its_key_late() {
+    for (first, writes, waits) in [
+        ("MULTI, GET a, GET k, EXEC", 0, true),
+        ("COPY k a REPLACE", 1, true),
+        ("SUNIONSTORE a k", 1, true),
+        ("SUNION a k", 0, false),
+    ] {
+        let mut bench = Bench::new();
+        bench.pipeline(&format!("{first}, GET k"));
+        assert_eq!((bench.asked().is_empty(), bench.session.writes), (waits, writes), "{first}");
+    }
+}
+
 #[test]
 fn deferred_commands_still_run_after_the_session_has_stopped_reading() {
     let mut bench = Bench::new();
