@@ -93,7 +93,7 @@ impl Watches {
 #[derive(Debug)]
 struct Queued {
     action: Action,
-    /// The command's original arguments, kept only if the command accesses keys.
+    /// The command's original arguments, kept only if the command accesses keys or reads the clock.
     words: Vec<Bytes>,
 }
 
@@ -153,8 +153,12 @@ impl Transaction {
                 let keys = touches(&action).len();
                 self.overhead += size_of::<Queued>() + bytes + keys * KEY_OVERHEAD;
                 self.overhead += 2 * words.len() * size_of::<Bytes>();
-                let words =
-                    if keys > 0 { words.iter().map(|word| Bytes::new(word)).collect() } else { Vec::new() };
+                let is_parsed_again = keys > 0 || is_command(words, "TIME");
+                let words = if is_parsed_again {
+                    words.iter().map(|word| Bytes::new(word)).collect()
+                } else {
+                    Vec::new()
+                };
                 self.queue.push(Queued { action, words });
                 return Value::Simple("QUEUED");
             }
@@ -298,7 +302,7 @@ enum Step {
 impl Step {
     fn of(queued: &Queued) -> Step {
         match &queued.action {
-            Action::Reply(value) => Step::Reply(value.clone()),
+            Action::Reply(value) if queued.words.is_empty() => Step::Reply(value.clone()),
             _ => Step::Call(queued.words.clone()),
         }
     }

@@ -83,6 +83,23 @@ async fn scripts_and_repeated_keys_do_not_split_a_transaction() {
 }
 
 #[tokio::test]
+async fn a_transaction_reads_the_clock_when_it_runs() {
+    for key in ["k", "strong:k"] {
+        let mut bench = Bench::new();
+        send(&mut bench.session, &format!("MULTI;TIME;GET {key}")).await;
+        bench.output();
+        std::thread::sleep(Duration::from_millis(5));
+        let before = crate::real::host::clock::wall().0 / 1_000;
+        send(&mut bench.session, "EXEC").await;
+        bench.next().await;
+        bench.hear().await;
+        let told = bench.output();
+        let numbers: Vec<u64> = told.lines().filter_map(|line| line.parse().ok()).collect();
+        assert!(numbers[0] * 1_000_000 + numbers[1] >= before, "{key}: {told}");
+    }
+}
+
+#[tokio::test]
 async fn an_increment_does_not_come_between_the_steps_of_a_transaction() {
     let mut bench = Bench::new();
     let (replies, _answers) = unbounded_channel();
