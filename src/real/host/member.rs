@@ -91,7 +91,7 @@ impl Member {
         let loads = inbox.clone();
         let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
         let disk = Impatient::spawn(disk)?;
-        let quarantine = Quarantine::open(&config.data, node.look(), clock.mono())?;
+        let quarantine = Quarantine::open(&config.data, node.look())?;
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,

@@ -76,8 +76,10 @@ pub struct Quarantine {
     asked: Option<Instant>,
     /// The founding ID of a first seed that has founded anew.
     excused: Option<u32>,
-    /// The layout with which the node started and the end of its wait, if it waits for newer members.
-    wait: Option<(LayoutId, Instant)>,
+    /// The layout with which the node started, if it waits for newer members.
+    waits_under: Option<LayoutId>,
+    /// The time of the node's first step. No member can reach it earlier, while its process is opening other members.
+    waits_since: Option<Instant>,
 }
 
 /// Durably marks a member's directory as restored.
@@ -91,28 +93,30 @@ pub fn mark(folder: &Path, is_whole_cluster: bool) -> io::Result<()> {
 }
 
 impl Quarantine {
-    pub fn open(folder: &Path, look: Look, now: Instant) -> io::Result<Quarantine> {
+    pub fn open(folder: &Path, look: Look) -> io::Result<Quarantine> {
         let marker = folder.join(MARKER);
         if !marker.try_exists()? {
             return Ok(Quarantine::default());
         }
         let may_have_grown = marker.metadata()?.len() > 0;
         let span = look.config().gossip_every.saturating_mul(WAIT_ROUNDS);
-        let wait = look.placement().filter(|_| may_have_grown).map(|own| (own.id(), now + span));
-        if wait.is_some() {
+        let waits_under = look.placement().filter(|_| may_have_grown).map(Placement::id);
+        if waits_under.is_some() {
             info!(
                 "this restored node waits up to {span} for members that have joined since its backup; until then, it \
                  may be unable to vote on strong keys"
             );
         }
-        Ok(Quarantine { marker: Some(marker), wait, ..Quarantine::default() })
+        Ok(Quarantine { marker: Some(marker), waits_under, ..Quarantine::default() })
     }
 
     /// Returns whether the node still waits for members that have joined since the backup. A newer layout ends the
     /// wait: it lists those members, or else it comes from an operator or from a node whose own wait is over.
-    pub fn awaits_members(&self, look: Look, now: Instant) -> bool {
-        let is_in_force = |layout| look.placement().is_some_and(|own| own.id() == layout);
-        self.wait.is_some_and(|(layout, end)| now < end && is_in_force(layout))
+    pub fn awaits_members(&mut self, look: Look, now: Instant) -> bool {
+        let Some(layout) = self.waits_under else { return false };
+        let waited = now.since(*self.waits_since.get_or_insert(now));
+        waited < look.config().gossip_every.saturating_mul(WAIT_ROUNDS)
+            && look.placement().is_some_and(|own| own.id() == layout)
     }
 
     pub fn is_active(&self) -> bool {
