@@ -31,8 +31,8 @@
 //!   will fetch that slot again. The rebuild cannot store a damaged key, so two such nodes would wait for each other.
 //!
 //! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
-//! cannot serve the damaged keys. If one source both gains and gives up slots in a change that ends during the repair,
-//! the repair can miss a write that has just moved, until Merkle repair delivers it.
+//! cannot serve the damaged keys. If one source gains some affected slots and gives up others in a change that ends
+//! during the repair, the repair can miss a write that has just moved, until Merkle repair delivers it.
 
 use alloc::vec::Vec;
 
@@ -83,6 +83,9 @@ struct TableRepairTask {
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
     refetch: Refetch,
+    /// The sources that fetch an affected slot. They come after the others. Otherwise, such a source could answer
+    /// before it has the slot's data, and the old replica could answer after it has given up the slot.
+    fetchers: SortedSet<NodeId>,
     absences: Absences,
     /// The log position of the [`fence`] once it has been raised for this repair.
     fenced: Option<Position>,
@@ -142,11 +145,7 @@ impl TableRepair {
                 }
             }
         }
-        let Some(job) = &self.task else { return };
-        let usable = job.refetch.open().filter(|&node| ctx.usable(node));
-        for node in usable.collect::<Vec<_>>() {
-            job.ask(node, ctx);
-        }
+        self.task.iter().for_each(|job| job.ask_all(ctx));
     }
 
     fn note_remaining(&mut self, table: u64, ctx: &mut Context) {
@@ -196,7 +195,11 @@ impl TableRepair {
                 ctx.fact(Fact::DamageRefetched);
             }
             ctx.out.facts.extend(job.refetch.is_too_large().then_some(Fact::DamageTooLarge));
-            job.ask(from, ctx);
+            if job.is_turn_of_fetchers() && !job.fetchers.contains(&from) {
+                job.ask_all(ctx);
+            } else {
+                job.ask(from, ctx);
+            }
         }
     }
 
@@ -318,6 +321,9 @@ impl TableRepairTask {
         let slots = affected(&parts, me, placement);
         let replicas: SortedSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
+        let fetches =
+            |&node: &NodeId| affected(&parts, me, placement).any(|slot| placement.fetches(node, slot));
+        let fetchers = refetch.open().filter(fetches).collect();
         Some(TableRepairTask {
             tag: ctx.begin_question(),
             suspect,
@@ -325,6 +331,7 @@ impl TableRepairTask {
             oldest: placement.history().versions().1,
             unread: parts,
             refetch,
+            fetchers,
             absences: Absences::default(),
             fenced: None,
         })
@@ -335,11 +342,23 @@ impl TableRepairTask {
         (self.layout, self.oldest) == (placement.id().number(), placement.history().versions().1)
     }
 
-    /// Requests the next page from `node`. A source that fetches slots comes after the others. Otherwise, it could
-    /// answer before it has a slot's data, and the old replica could answer after it has given up the slot.
+    /// Returns whether every source that is not a fetcher has sent all its data.
+    fn is_turn_of_fetchers(&self) -> bool {
+        self.refetch.open().all(|node| self.fetchers.contains(&node))
+    }
+
+    /// Requests the next page from each usable source whose turn has come.
+    fn ask_all(&self, ctx: &mut Context) {
+        for node in self.refetch.open() {
+            if ctx.usable(node) {
+                self.ask(node, ctx);
+            }
+        }
+    }
+
+    /// Requests the next page from `node`, if its turn has come.
     fn ask(&self, node: NodeId, ctx: &mut Context) {
-        let fetches = |node| ctx.placement.is_some_and(|placement| placement.slots_to_fetch(node) > 0);
-        let has_turn = !fetches(node) || self.refetch.open().all(fetches);
+        let has_turn = !self.fetchers.contains(&node) || self.is_turn_of_fetchers();
         if let Some(part) = self.refetch.question(node).filter(|_| has_turn) {
             ctx.send_tagged(node, self.tag, Exchange::Refetch { layout: self.layout, part });
         }
