@@ -270,6 +270,11 @@ impl Poll {
         (self.need.have(self.replied() & !self.refused), self.need.count())
     }
 
+    /// Returns the highest ballot reported in any rejection, even if a majority has agreed.
+    pub fn highest_refusal(&self) -> RegisterBallot {
+        self.outbid
+    }
+
     /// Returns the highest ballot reported in any rejection, or `None` if the remaining replicas can still form a
     /// majority. Among the replicas that have not replied, only those for which `may_reply` returns true count.
     pub fn outbid(&self, may_reply: impl Fn(NodeId) -> bool) -> Option<RegisterBallot> {

@@ -63,6 +63,8 @@ const DOUBLED_MAX: u32 = 5;
 const LEAP: u64 = 4096;
 /// A proposer that a leap has interrupted backs off as if it had been outbid this often, so that its rival can finish.
 const YIELDS_LIKE: u32 = 4;
+/// A refusal that is this many rounds ahead stems from a [fence](crate::node::replica::fence), not from a rival's leap.
+const OUT_OF_REACH: u64 = 1 << 30;
 
 /// The register requests that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
@@ -321,7 +323,13 @@ impl Registers {
             RoundPhase::Accept(state) if round.poll.is_chosen() => {
                 let (state, replicas) = (state.clone(), round.poll.acks());
                 self.evictions.keep(key, &round.evicted, ctx.now.wall);
-                self.hand.put(key, state, &ctx.config.limits);
+                // A fenced replica would refuse all further changes too, so the next one starts above its fence.
+                let refusal = round.poll.highest_refusal().round;
+                if refusal.saturating_sub(round.ballot.round) > OUT_OF_REACH {
+                    self.highest = self.highest.max(refusal);
+                } else {
+                    self.hand.put(key, state, &ctx.config.limits);
+                }
                 self.finish(key, replicas, replica, ctx);
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
