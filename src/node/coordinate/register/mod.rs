@@ -107,7 +107,7 @@ impl Registers {
         let key = request.key.clone();
         self.tasks.insert(op, RegisterTask { asker, request, age, started, deadline, is_sent: false });
         match self.rounds.get_mut(&key) {
-            Some(round) => round.next.push(op),
+            Some(round) => round.enqueue(op, slot_of(&key), ctx),
             None => self.start(&key, [op].into(), replica, ctx),
         }
         Ok(())

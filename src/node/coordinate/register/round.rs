@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::base::id::OpId;
+use crate::base::id::{OpId, Slot};
 use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
@@ -12,7 +12,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::register::evictions::EvictionBatch;
 use crate::node::message::NO_REPLY;
-use crate::node::pace::Pace;
+use crate::node::pace::{PATIENCE_MAX, Pace};
 use crate::node::request::{Outcome, Request, Sources};
 use crate::node::responses::Responses;
 use crate::quorum::register::{Poll, RegisterAsk};
@@ -123,6 +123,18 @@ impl Round {
             evicted: EvictionBatch::default(),
             disturbed: 0,
             outbid: RegisterBallot::default(),
+        }
+    }
+
+    /// Queues a task for the next round. If this round has a long timeout, its resends may have become so rare that the
+    /// task would time out after the replicas have returned, so the next resend is brought forward.
+    pub fn enqueue(&mut self, op: OpId, slot: Slot, ctx: &mut Context) {
+        self.next.push(op);
+        let wait = self.late.since(ctx.now.mono);
+        if wait > PATIENCE_MAX && !matches!(self.phase, RoundPhase::Pause) {
+            let patience = ctx.patience(slot, self.write_patience(ctx)).max(PATIENCE_MAX);
+            ctx.end_wait(self.question, self.late);
+            self.late = ctx.wait(self.question, wait.min(patience));
         }
     }
 
