@@ -99,6 +99,18 @@ fn a_run_that_passes_cannot_be_explained() {
 }
 
 #[test]
+fn a_question_gets_the_same_answer_as_in_the_debugger() {
+    let ask =
+        |question: &str| kvsim(["explain", FAILURE, "--seed", "1"].into_iter().chain(question.split(' ')));
+    assert_eq!(json(&ask("why n1 k0 --json")), answer_at("end", "why n1 k0"));
+    assert_eq!(json(&ask("--at 101ms --json why n1 k0")), answer_at("101ms", "why n1 k0"));
+    assert!(out(&ask("why op 2")).contains("op 2: c1 put k0"));
+    for wrong in ["why op 4", "why n9 k0", "omit", "--at end", "why op 2 --svg why.svg"] {
+        assert_eq!(code(&ask(wrong)), 2, "{wrong}");
+    }
+}
+
+#[test]
 fn the_debugger_traces_data_and_suspicions_to_their_origin() {
     let told = debug(LIGHT, "42", "until n1 down n4; why n1 down n4; show n1");
     assert!(

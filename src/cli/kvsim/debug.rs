@@ -33,14 +33,7 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
         let path = loaded.argument();
         format!("kvsim: which run do you want to debug? Add its seed: kvsim debug {path} --seed 42")
     })?;
-    let loaded = loaded.for_seed(seed)?;
-    let session = Session::new(loaded.scenario.clone(), seed);
-    let opening = format!("kvsim debug {}", loaded.arguments(seed));
-    let mut debugger =
-        Debugger { session, text: loaded.text.clone(), opening, width: terminal::width(), target: None };
-    for command in typed.at.iter().flat_map(|at| address::commands(at)) {
-        debugger.obey(&command).map_err(|error| format!("kvsim: --at: {error}"))?;
-    }
+    let mut debugger = open(&loaded, seed, typed.at.as_deref())?;
     if typed.execute.is_empty() && io::stdin().is_terminal() {
         return prompt(&mut debugger).map(|()| 0).map_err(|error| format!("kvsim: {error}"));
     }
@@ -60,8 +53,21 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
     Ok(0)
 }
 
+/// Opens a run at the address `at`, or else at its beginning.
+pub(super) fn open(loaded: &load::Loaded, seed: u64, at: Option<&str>) -> Result<Debugger, String> {
+    let loaded = loaded.for_seed(seed)?;
+    let session = Session::new(loaded.scenario.clone(), seed);
+    let opening = format!("kvsim debug {}", loaded.arguments(seed));
+    let mut debugger =
+        Debugger { session, text: loaded.text.clone(), opening, width: terminal::width(), target: None };
+    for command in at.into_iter().flat_map(address::commands) {
+        debugger.obey(&command).map_err(|error| format!("kvsim: --at: {error}"))?;
+    }
+    Ok(debugger)
+}
+
 /// Runs one command of a script and prints its answer.
-fn execute(debugger: &mut Debugger, command: &str, json: bool) -> Result<(), String> {
+pub(super) fn execute(debugger: &mut Debugger, command: &str, json: bool) -> Result<(), String> {
     let answer = debugger.obey(command);
     if json {
         let world = debugger.session.world();

@@ -10,7 +10,7 @@ use super::parallel::{self, jobs, quietly};
 use super::progress::Progress;
 use super::typed::{Effort, Explain};
 use super::watchdog::watch;
-use super::{load, shrink, terminal};
+use super::{debug, load, shrink, terminal};
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::explain::explanation::Explanation;
 use crate::sim::report::Setting;
@@ -21,6 +21,9 @@ use crate::sim::shrink::listing;
 const OPERATIONS_MAX: usize = 20;
 
 pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
+    if !typed.question.is_empty() {
+        return answer(typed).map(|()| 0);
+    }
     let (ended, setting, from) = smallest(typed)?;
     let jobs = jobs(typed.effort.jobs);
     let state = format!("explaining: rerunning {} events with small changes", ended.world.events());
@@ -34,7 +37,7 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     let Some(explanation) = found else {
         return Err(format!(
             "kvsim: nothing to explain, because the verdict is {}: only safety and liveness failures can \
-             be explained. Use `kvsim debug` to inspect any run",
+             be explained. To inspect any run, add a question such as `why op 17`, or use `kvsim debug`",
             ended.verdict
         ));
     };
@@ -51,6 +54,26 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
         fs::write(path, explanation.html()).map_err(|error| load::complain(path, &error))?;
     }
     Ok(0)
+}
+
+/// Lets the debugger answer a question about a run, whatever the run's verdict.
+fn answer(typed: &Explain) -> Result<(), String> {
+    let question = typed.question.join(" ");
+    if question.split(' ').next() != Some("why") {
+        return Err(format!("kvsim: expected a question such as `why op 17`, found `{question}`"));
+    }
+    let loaded = load::subject(&typed.subject)?;
+    let seed =
+        loaded.seed(typed.seed).ok_or("kvsim: which run is the question about? Add its seed: --seed 42")?;
+    let mut debugger = debug::open(&loaded, seed, typed.at.as_deref())?;
+    // `why op` goes to the end of its operation by itself, which is much faster than recording the whole run.
+    let needs_end = typed.at.is_none() && !question.starts_with("why op ");
+    // If the core panics, the debugger stops just before the panic and can still answer.
+    if needs_end && let Err(notice) = debugger.obey("goto end") {
+        eprintln!("kvsim: {notice}");
+    }
+    debug::execute(&mut debugger, &question, typed.json)
+        .map_err(|error| format!("kvsim: {question}: {error}"))
 }
 
 /// Returns the run to explain. If the given run fails and generates many operations, returns the smallest run that

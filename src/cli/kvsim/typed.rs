@@ -36,7 +36,8 @@ pub enum Command {
     Shrink(Shrink),
     /// Show which events led to a failure and which of them were necessary to cause it.
     ///
-    /// A run with many operations is shrunk first (see `kvsim shrink`).
+    /// A run with many operations is shrunk first (see `kvsim shrink`). Given a question, such as `why n3 k7`, the
+    /// command answers that question instead, even if the run passes.
     Explain(Explain),
     /// Step forwards and backwards through a run, inspect it, and change what happens next.
     Debug(Debug),
@@ -114,9 +115,15 @@ pub struct Shrink {
 pub struct Explain {
     #[command(flatten)]
     pub subject: Subject,
-    /// The seed of the failing run [default: the regression file's seed].
+    /// A question about any run: `why n3 KEY`, `why n2 down n5`, `why op 17` or `why c4`.
+    #[arg(conflicts_with_all = ["svg", "html", "out", "time"])]
+    pub question: Vec<String>,
+    /// The seed of the run [default: the regression file's seed].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    /// Ask the question at this point: an event number, a time or a debugger address [default: the end of the run].
+    #[arg(long, value_name = "ADDRESS", requires = "question")]
+    pub at: Option<String>,
     #[command(flatten)]
     pub effort: Effort,
     /// Write the diagram as an SVG file.
