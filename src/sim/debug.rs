@@ -9,7 +9,7 @@
 //! - An [`address`] identifies a moment so that it can be shared.
 //! - [`why`] lists the events that led to a state.
 //! - [`data`] gives the same answers as JSON.
-//! - [`command`] interprets user input.
+//! - [`command`] interprets user input, and [`complete`] suggests its next word.
 
 use std::string::String;
 
@@ -18,6 +18,7 @@ use serde_json::Value;
 pub mod address;
 pub mod command;
 pub mod compare;
+pub mod complete;
 pub mod condition;
 pub mod data;
 pub mod session;

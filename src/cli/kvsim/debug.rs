@@ -1,7 +1,7 @@
 //! `kvsim debug`: an interactive prompt for stepping forwards and backwards through a run.
 
 use std::io::{self, IsTerminal};
-use std::string::{String, ToString};
+use std::string::String;
 use std::sync::atomic::Ordering;
 use std::vec::Vec;
 use std::{eprintln, format};
@@ -19,8 +19,8 @@ use signal_hook::flag;
 
 use super::typed::Debug;
 use super::{load, terminal};
-use crate::node::fact::Fact;
-use crate::sim::debug::command::{COMMANDS, Debugger};
+use crate::sim::debug::command::Debugger;
+use crate::sim::debug::complete::Vocabulary;
 use crate::sim::debug::session::Session;
 use crate::sim::debug::{Reply, address};
 
@@ -95,7 +95,6 @@ fn is_quit(command: &str) -> bool {
 /// Reads commands from a terminal until the user quits.
 fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     let mut editor: Editor<Words, DefaultHistory> = Editor::new()?;
-    editor.set_helper(Some(Words));
     let interrupt = debugger.session.interrupt.clone();
     // A second Ctrl-C ends the program if the command has not reacted to the first.
     flag::register_conditional_default(SIGINT, interrupt.clone())?;
@@ -103,6 +102,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     say!("`help` lists all commands. Ctrl-C interrupts a command, and Ctrl-D quits.");
     terminal::show(&debugger.place().text);
     loop {
+        editor.set_helper(Some(Words(Vocabulary::of(debugger.session.world()))));
         let line = match editor.readline(&format!("#{}> ", debugger.session.events())) {
             Ok(line) => line,
             Err(ReadlineError::Interrupted) => continue,
@@ -120,20 +120,15 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     }
 }
 
-/// Provides completion for command and fact names.
-struct Words;
+/// Provides completion at the prompt.
+struct Words(Vocabulary);
 
 impl Completer for Words {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, end: usize, _: &Context) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let start = line[..end].rfind(' ').map_or(0, |space| space + 1);
-        let typed = &line[start..end];
-        let commands = COMMANDS.iter().filter_map(|(form, _)| form.split(' ').next()).filter(|_| start == 0);
-        let facts = Fact::ALL.iter().map(|fact| fact.name()).filter(|_| line[..start].ends_with("fact "));
-        let mut words: Vec<&str> = commands.chain(facts).filter(|word| word.starts_with(typed)).collect();
-        words.dedup();
-        let pair = |word: &str| Pair { display: word.to_string(), replacement: format!("{word} ") };
+        let (start, words) = self.0.complete(&line[..end]);
+        let pair = |word: String| Pair { replacement: format!("{word} "), display: word };
         Ok((start, words.into_iter().map(pair).collect()))
     }
 }

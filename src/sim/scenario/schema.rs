@@ -4,12 +4,14 @@
 
 use std::format;
 use std::string::String;
+use std::vec::Vec;
 
 use schemars::Schema;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{Transform, transform_subschemas};
 use serde_json::Value;
 
+use super::faults::typed::Fault;
 use super::file::File;
 
 /// Returns the schema as JSON.
@@ -24,6 +26,13 @@ pub fn schema() -> String {
         table.expect("the schema defines this table").remove("required");
     }
     serde_json::to_string_pretty(&schema).expect("all keys are strings")
+}
+
+/// Returns the names of the faults that a scenario file may contain.
+pub fn fault_kinds() -> Vec<String> {
+    let schema = SchemaSettings::draft2020_12().into_generator().into_root_schema_for::<Fault>();
+    let kinds = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
+    kinds.filter_map(|kind| kind["required"][0].as_str()).map(String::from).collect()
 }
 
 /// A transformation that removes null from the schema. TOML has no null, so a file omits optional keys instead.
