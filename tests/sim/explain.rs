@@ -386,6 +386,13 @@ fn an_explanation_admits_that_its_time_has_run_out() {
 }
 
 #[test]
+fn an_explanation_says_that_it_has_no_smaller_run_to_save() {
+    let output = kvsim(["explain", FAILURE, "--seed", "1", "--time", "1us", "--out", "unused.toml"]);
+    let notice = String::from_utf8_lossy(&output.stderr);
+    assert!(code(&output) == 0 && notice.contains("unused.toml is not written"), "{output:?}");
+}
+
+#[test]
 fn the_debugger_says_which_later_changes_it_discards() {
     let told = debug(FAILURE, "1", "goto 30; omit; goto 25; reboot n2");
     assert!(told.contains("discarded the later change `omit` after #30"), "{told}");
