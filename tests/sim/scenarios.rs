@@ -97,6 +97,13 @@ fn a_new_scenario_passes() {
 }
 
 #[test]
+fn the_list_fits_into_a_narrow_terminal() {
+    let output = command(["list", "scenarios/partition.toml"]).env("COLUMNS", "50").output();
+    let told = out(&output.expect("it starts"));
+    assert!(told.contains(" partition ") && told.lines().all(|line| line.chars().count() <= 50), "{told}");
+}
+
+#[test]
 fn the_list_shows_what_each_shipped_scenario_proves() {
     let listed = json(&kvsim(["list", "--json"]));
     let listed = listed.as_array().expect("an array");

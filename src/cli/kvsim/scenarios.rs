@@ -12,13 +12,12 @@ use serde::Serialize;
 
 use super::load::{self, Loaded};
 use super::replay::collect;
+use super::terminal;
 use super::typed::{List, New};
 use crate::sim::scenario;
 
 /// The default directory for scenarios.
 const FOLDER: &str = "scenarios";
-/// The width of the printed list, in columns.
-const WIDTH: u16 = 118;
 
 /// Writes an annotated example scenario that passes unmodified.
 pub(super) fn new(typed: &New) -> Result<u8, String> {
@@ -99,8 +98,8 @@ fn first_paragraph(text: &str) -> String {
 }
 
 fn table(listed: &[Listed]) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_width(WIDTH).set_content_arrangement(ContentArrangement::Dynamic);
+    let (mut table, width) = (Table::new(), u16::try_from(terminal::width()).unwrap_or(u16::MAX));
+    table.load_style(presets::NOTHING).set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
     table.set_header(["scenario", "what it proves"]);
     for Listed { scenario, proves, nodes, duration_ns, faults, .. } in listed {
         let span = crate::base::time::Duration(*duration_ns);
