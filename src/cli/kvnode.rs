@@ -17,10 +17,10 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::cli::BAD_INPUT;
 use crate::cli::kvnode::bench::Bench;
 use crate::cli::kvnode::cluster::Cluster;
 use crate::cli::kvnode::settings::{Given, Question, Settings, host};
+use crate::cli::{BAD_INPUT, conclude};
 use crate::real::config;
 use crate::real::host::{serve, signal};
 use crate::real::peers::secret::Secret;
@@ -208,7 +208,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(BAD_INPUT);
         }
     }
-    match typed.command {
+    let code = match typed.command {
         Command::Serve(typed) => serve(typed),
         Command::Dev(typed) => {
             let Dev { nodes, data, base_port } = typed;
@@ -242,7 +242,8 @@ pub fn main() -> ExitCode {
         Command::Config(question) => settings::answer(question),
         Command::Data(Data::Verify(folder)) => look(&folder, true),
         Command::Data(Data::Dump(folder)) => look(&folder, false),
-    }
+    };
+    conclude("kvnode", code)
 }
 
 fn serve(typed: Serve) -> ExitCode {

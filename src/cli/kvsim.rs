@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use self::typed::{Command, Typed};
-use crate::cli::BAD_INPUT;
+use crate::cli::{BAD_INPUT, conclude};
 
 /// Runs `kvsim` with the process's command-line arguments.
 pub fn main() -> ExitCode {
@@ -50,7 +50,7 @@ pub fn main() -> ExitCode {
         Command::Schema => scenarios::schema(),
     };
     match result {
-        Ok(code) => ExitCode::from(code),
+        Ok(code) => conclude("kvsim", ExitCode::from(code)),
         Err(complaint) => {
             eprintln!("{complaint}");
             ExitCode::from(BAD_INPUT)

@@ -64,6 +64,15 @@ fn a_closed_pipe_is_not_a_failure() {
     }
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn output_that_cannot_be_written_is_a_failure() {
+    let full = fs::File::create("/dev/full").expect("the device exists");
+    let output = command(["schema"]).stdout(full).output().expect("it starts");
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    assert!(code(&output) == 2 && complaint.contains("standard output"), "{output:?}");
+}
+
 pub fn run(scenario: &Path, more: &[&str]) -> Output {
     let scenario = scenario.to_str().expect("valid UTF-8");
     kvsim(["run", scenario, "--seed", "42"].into_iter().chain(more.iter().copied()))
