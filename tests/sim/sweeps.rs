@@ -287,6 +287,17 @@ fn failures_become_workflow_annotations_and_junit_test_cases() {
 }
 
 #[test]
+fn the_table_is_printed_even_if_the_junit_file_cannot_be_written() {
+    let (folder, junit) = (Folder::new("no-junit"), "missing/junit.xml");
+    let swept =
+        sweep(&folder, "results", &["tests/sim/small-failure.toml", "--seeds", "1..2", "--junit", junit]);
+    let merged = kvsim(["merge", text(&folder.0.join("results")), "--junit", junit]);
+    for (code, told) in [swept, (code(&merged), out(&merged))] {
+        assert!(code == 2 && told.contains("small-failure"), "{told}");
+    }
+}
+
+#[test]
 fn a_scenario_that_is_named_twice_runs_once() {
     let (folder, path) = (Folder::new("twice"), "tests/sim/small-failure.toml");
     let (_, told) = sweep(&folder, "results", &[path, path, "--seeds", "0..2", "--json"]);

@@ -39,14 +39,14 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
     let lines: Vec<Line> = runs.into_values().collect();
     let missing = planned - lines.len() as u64;
     let summary = Summary::new(&head, lines, planned);
-    if let Some(path) = &typed.junit {
-        ci::write_junit(path, &summary)?;
-    }
     if typed.json {
         say!("{}", summary.json());
     } else {
         say!("{}", summary.text());
         ci::annotate(&summary);
+    }
+    if let Some(path) = &typed.junit {
+        ci::write_junit(path, &summary)?;
     }
     let code = summary.worst().exit_code();
     if missing > 0 {

@@ -45,9 +45,6 @@ pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8
         plan.cut(&mut lines, &head);
     }
     let summary = Summary::new(&head, lines, plan.runs());
-    if let Some(path) = &typed.junit {
-        ci::write_junit(path, &summary)?;
-    }
     if typed.json {
         say!("{}", summary.json());
     } else {
@@ -57,6 +54,10 @@ pub(super) fn sweep(paths: &[PathBuf], varies: bool, typed: &Seeds) -> Result<u8
     }
     if typed.save {
         save_first_of_each_kind(&summary, &scenarios);
+    }
+    // A file that cannot be written must cost neither the table nor the regressions.
+    if let Some(path) = &typed.junit {
+        ci::write_junit(path, &summary)?;
     }
     let mut verdict = summary.worst();
     // A failed run ends early, so a sweep with failures is no basis for a comparison.
