@@ -457,6 +457,22 @@ fn an_explanation_admits_that_a_change_may_only_hide_the_failure() {
     assert!(text(&nearest["text"]).contains("may only hide the failure"), "{nearest}");
 }
 
+/// The expectation also fails without any one of the requests, but not in the same way.
+#[test]
+fn a_wrong_last_read_needs_the_read_and_the_writes_of_the_expected_and_the_returned_values() {
+    let folder = Folder::new("explain-last-read");
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.last_read.k0 = ['A']\nclients.operations = [\n\
+        { at = '100ms', client = 0, op = 'put', key = 'k1', value = 'X', node = 'n1' },\n\
+        { at = '200ms', client = 1, op = 'put', key = 'k0', value = 'A', node = 'n1' },\n\
+        { at = '300ms', client = 2, op = 'put', key = 'k0', value = 'B', node = 'n1' },\n\
+        { at = '400ms', client = 3, op = 'get', key = 'k0', node = 'n1' }]";
+    fs::write(&path, scenario).expect("a file");
+    let explained = json(&kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1", "--json"]));
+    let needed = &explained["needed"];
+    assert!(needed["tried"] == 4 && needed["others"].as_array().map(Vec::len) == Some(3), "{needed}");
+}
+
 #[test]
 fn a_reply_names_the_key_of_its_own_request() {
     let folder = Folder::new("explain-keys");

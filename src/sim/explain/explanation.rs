@@ -3,7 +3,6 @@
 use core::cmp::Reverse;
 use std::format;
 use std::string::{String, ToString};
-use std::sync::Arc;
 use std::vec::Vec;
 
 use minijinja::context;
@@ -64,7 +63,7 @@ impl<'a> Explanation<'a> {
         // If the finding does not name a key, the explanation follows the most recently written key.
         let key = key
             .or_else(|| ended.world.history().iter().rfind(|one| one.is_write()).map(|one| one.key.clone()));
-        let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
+        let trial = Trial::new(ended, failure, key.as_ref());
         let end = finding.as_ref().and_then(failure::seen_at);
         let audit = end.filter(|_| trial.failure.check == "audit");
         let outage = audit.and_then(|at| Outage::act_out(&trial, key.clone(), at));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::record::Recorder;
 use super::words;
 use crate::base::bytes::Bytes;
+use crate::base::sorted::SortedSet;
 use crate::node::wire;
 use crate::sim::drive::epilogue::Epilogue;
 use crate::sim::drive::heal;
@@ -15,6 +16,7 @@ use crate::sim::drive::simulation::Simulation;
 use crate::sim::scenario::Scenario;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::event::Event;
+use crate::sim::world::operation::{Class, End};
 use crate::sim::world::{Change, World};
 
 /// A failing run.
@@ -22,9 +24,52 @@ pub struct Trial {
     pub scenario: Arc<Scenario>,
     pub seed: u64,
     pub failure: Failure,
+    /// For a `last-read` failure, what the read has got wrong.
+    misread: Option<Misread>,
+}
+
+/// How the last read of a key departs from `expect.last_read`. The check alone cannot tell whether a rerun fails in the
+/// same way, because it also fails in a correct store if the read or an expected write is omitted.
+struct Misread {
+    key: Bytes,
+    /// The values that the read returned, or `None` if the read failed.
+    found: Option<SortedSet<Bytes>>,
+    /// The values of the acknowledged writes that justify the expectation. A delete has no value.
+    written: SortedSet<Option<Bytes>>,
+}
+
+impl Misread {
+    fn of(world: &World, key: &Bytes) -> Option<Misread> {
+        let (_, wanted) =
+            world.scenario().expect.last_read.iter().find(|(name, _)| *name.as_bytes() == **key)?;
+        let mut operations = world.history().iter().filter(|one| one.key == *key);
+        let is_wanted = |value: &Option<Bytes>| match value {
+            Some(value) => wanted.iter().any(|one| *one.as_bytes() == **value),
+            None => wanted.is_empty(),
+        };
+        let writes = operations.clone().filter(|one| one.is_write() && one.class() == Class::Ok);
+        let written = writes.map(|write| write.value.clone()).filter(is_wanted).collect();
+        let found = match &operations.rfind(|one| !one.is_write())?.result {
+            End::Found { values, .. } => Some(values.iter().cloned().collect()),
+            _ => None,
+        };
+        Some(Misread { key: key.clone(), found, written })
+    }
+
+    fn recurs_in(&self, world: &World) -> bool {
+        let again = Misread::of(world, &self.key);
+        again.is_some_and(|again| again.found == self.found && self.written.is_subset(&again.written))
+    }
 }
 
 impl Trial {
+    /// Prepares reruns of `ended`, whose `failure` concerns `key`.
+    pub fn new(ended: &Ended, failure: Failure, key: Option<&Bytes>) -> Trial {
+        let misread =
+            key.filter(|_| failure.check == "last-read").and_then(|key| Misread::of(&ended.world, key));
+        Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure, misread }
+    }
+
     fn run(&self, tell: &mut dyn FnMut(&mut World)) -> Ended {
         run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, tell)
     }
@@ -38,6 +83,7 @@ impl Trial {
     /// Returns whether a rerun has the failure. A change that only adds another failure has not prevented this one.
     fn fails_alike(&self, ended: &Ended) -> bool {
         Failure::all(ended).iter().any(|(found, _)| *found == self.failure)
+            && self.misread.as_ref().is_none_or(|misread| misread.recurs_in(&ended.world))
     }
 
     /// Returns whether the run still fails in the same way when `event` is changed.
