@@ -581,6 +581,7 @@ impl Judge {
             self.chains.acknowledged(&operation.key, dot, value, now);
             self.check_majorities(world, operation, dot);
         }
+        self.check_copies(world, operation, dot, durable);
         self.ghost.note_acknowledged(index, dot, durable, world.history());
         if !operation.is_strong && world.scenario().changes_layout() {
             let version = (operation.key.clone(), dot);
@@ -625,6 +626,28 @@ impl Judge {
             self.coordinator(world, write.node as usize - 1, Some(dot)).filter(|_| self.has_intact_disks());
         if let Some(placement) = proposer.and_then(|by| self.adoptions.placement_since(by, write.start)) {
             self.violations.extend(decisions::check_change(world, write, dot, placement, &mut self.stable));
+        }
+    }
+
+    /// Checks an ordinary write whose coordinator has answered the client itself, and has kept its layouts throughout.
+    fn check_copies(&mut self, world: &World, write: &Operation, dot: Dot, durable: u8) {
+        if write.is_strong || self.stable.is_stopped() || self.ghost.has_second_cluster() {
+            return;
+        }
+        let host = write.node as usize - 1;
+        let current = world.hosts()[host].node.as_ref().and_then(Core::placement);
+        let by = self.coordinator(world, host, Some(dot)).filter(|by| by.host == host);
+        let used = by.and_then(|by| self.adoptions.placement_since(by, write.start));
+        if let Some(placement) = current.filter(|_| used == current) {
+            let (claim, stable) = ((dot, durable), &mut self.stable);
+            self.violations.extend(decisions::check_copies(
+                world,
+                write,
+                claim,
+                placement,
+                &self.ghost,
+                stable,
+            ));
         }
     }
 
