@@ -2,7 +2,7 @@
 //!
 //! A change begins when the first node adopts a new layout, and ends when the first node retires the older ones. From
 //! then on, a majority of the new replicas can answer a read on its own. At that moment, the judge therefore reads the
-//! disks: **every such majority must include a disk that holds each write that was acknowledged at `quorum`.** The
+//! disks: **every such majority must include a disk that holds each write that a majority has acknowledged.** The
 //! history rarely reveals a violation, because it takes a crash or an unlucky read before repair fills the gap.
 
 use std::format;
@@ -160,11 +160,15 @@ fn size(key: &Bytes, held: &Siblings) -> u64 {
 /// Returns the dot of a write that a majority of the replicas acknowledged from their disks. Registers have their own
 /// checks.
 fn quorum_dot(write: &Operation, world: &World) -> Option<Dot> {
-    let End::Written { dot, .. } = write.result else { return None };
+    let End::Written { dot, durable, .. } = write.result else { return None };
     let (scenario, group) = (world.scenario(), world.clients[write.client as usize].group);
     let asked = scenario.clients[group].options.resolve(&scenario.nodes[0].consistency);
-    let is_majority = matches!(asked.w, Level::Quorum | Level::All) && !asked.sloppy;
-    (is_majority && asked.dw == Durability::AsAcknowledged && !write.is_strong).then_some(dot)
+    let is_strict = matches!(asked.w, Level::Quorum | Level::All)
+        && !asked.sloppy
+        && asked.dw == Durability::AsAcknowledged;
+    // Most sloppy writes reach a majority too. During a change, `durable` is the lowest count under any layout.
+    let has_majority = durable > 1 && scenario.orders_of_n().all(|n| durable > n / 2);
+    ((is_strict || has_majority) && !write.is_strong).then_some(dot)
 }
 
 /// Returns the replicas whose `copies` lack a write. A deleted value may have left no trace if it is below the `floor`.
@@ -197,5 +201,30 @@ impl Disks<'_> {
         let store = self.opened.entry(host).or_insert_with(open).as_mut()?;
         self.floor = self.floor.max(store.floor());
         store.load(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::Duration;
+    use crate::sim::drive::simulation::Simulation;
+    use crate::sim::scenario::Scenario;
+    use std::sync::Arc;
+
+    #[test]
+    fn a_change_must_preserve_a_sloppy_write_that_has_reached_a_majority() {
+        let text =
+            "[cluster]\nnodes = 4\nconsistency = 'available'\n[run]\nduration = '9s'\n[clients]\ncount = 4";
+        let mut simulation =
+            Simulation::new(Arc::new(Scenario::read(text, "sloppy").expect("a scenario")), 1);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(4));
+        let world = &simulation.world;
+        for (disks, is_protected) in [(1, false), (2, true)] {
+            let mut write = world.history().iter().find(|it| it.dot().is_some()).expect("a write").clone();
+            let End::Written { durable, .. } = &mut write.result else { unreachable!("the write has a dot") };
+            *durable = disks;
+            assert_eq!(quorum_dot(&write, world).is_some(), is_protected);
+        }
     }
 }
