@@ -112,11 +112,15 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
 
 /// Runs the checks that need no recovered cluster. The verdict is `budget` if they all pass.
 pub fn cut_short(Simulation { world, judge }: &Simulation) -> (Verdict, Vec<String>, Vec<Check>) {
-    let scenario = world.scenario();
-    let mut checks = check::of_clients(scenario, &judge.history(world), was_short(world), judge.ghost());
+    let (scenario, history) = (world.scenario(), judge.history(world));
+    let mut checks = check::of_clients(scenario, &history, was_short(world), judge.ghost());
     checks.push(check::nodes(scenario, judge.violations()));
     checks.extend(judge.node_checks());
     checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
+    checks.push(judge.hint_ledger().check_so_far());
+    checks.push(check::handoff::check(world, &history, judge.ghost()));
+    checks.extend(check::listing::check(world, judge.ghost()));
+    checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let broken = failed(&checks);
     let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
     (verdict, if broken.is_empty() { std::vec![event_limit(world)] } else { broken }, checks)
@@ -243,4 +247,24 @@ fn idle_faults(world: &World) -> Vec<String> {
         }
     }
     reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::{Duration, Instant};
+    use crate::sim::scenario::Scenario;
+    use std::sync::Arc;
+
+    #[test]
+    fn a_run_that_is_cut_short_still_answers_for_its_hints_listings_and_convictions() {
+        let text = "[cluster]\nnodes = 4\n[run]\nduration = '9s'\nlist_every = '500ms'\n[clients]\ncount = 2";
+        let mut simulation = Simulation::new(Arc::new(Scenario::read(text, "short").expect("a scenario")), 1);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(5));
+        let (verdict, reasons, checks) = cut_short(&simulation);
+        assert_eq!(verdict, Verdict::Budget, "{reasons:?}");
+        for name in ["hint-ledger", "handoff", "listing", "convictions"] {
+            assert!(checks.iter().any(|check| check.name == name), "{name} should run");
+        }
+    }
 }

@@ -173,6 +173,15 @@ impl HintLedger {
                 findings.add(|| Finding::new("lost-in-a-change", text()).key(key).on([*keeper, *target]));
             }
         }
+        self.conclude(findings)
+    }
+
+    /// Returns the result of the rules that do not need the data at the end of the run.
+    pub fn check_so_far(&self) -> Check {
+        self.conclude(self.findings.clone())
+    }
+
+    fn conclude(&self, findings: Findings) -> Check {
         let (delivered, dropped) = (self.delivered, self.dropped);
         findings
             .conclude("hint-ledger", format!("{delivered} hints delivered, {dropped} dropped and reported"))
