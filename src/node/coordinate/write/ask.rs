@@ -95,40 +95,55 @@ pub enum Learned {
 }
 
 /// Returns the quorum whose copies this node must merge before it coordinates a client's write, if there is one.
-///
-/// With a strict quorum, every edit and every plain delete catches up, so its effect and its reply are the same as on a
-/// single copy. A sloppy request saves the round trip, unless a stale copy would leave a removal or a new expiry time
-/// without effect, or this node knows that it has missed writes.
 pub fn must_catch_up(
     command: &Command,
     route: &Route,
     consistency: &Consistency,
     ctx: &Context,
 ) -> Option<Quorum> {
-    let is_behind = || ctx.awaits_hints(ctx.me()) && can_ask(route, ctx);
-    let must = match command {
-        Command::Edit { .. } if consistency.sloppy => {
-            // Replicas that have been silent for a moment may well acknowledge the removal, so it asks them too.
-            let is_usable = |&node: &NodeId| node != ctx.me() && ctx.usable(node);
-            command.needs_latest() && route.placement.replicas(route.slot).iter().any(is_usable)
-                || is_behind()
-        }
-        Command::Delete { context: None } => !consistency.sloppy || is_behind(),
-        Command::Edit { .. } | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
-        _ => false,
-    };
+    if !wants_other_copies(command, route, consistency, ctx) {
+        return None;
+    }
+    let quorum = write_quorum(route, consistency, ctx)?;
+    let needs_replicas = quorum.shortfall().is_some();
     // Even if this node's copy is a quorum, a stand-in may have acknowledged a write in its place.
-    let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind();
-    let quorum = must.then(|| write_quorum(route, consistency, ctx))??;
-    (quorum.shortfall().is_some() || needs_hints()).then_some(quorum)
+    let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind(route, ctx);
+    (needs_replicas || needs_hints()).then_some(quorum)
+}
+
+/// Returns whether the other copies of the key are worth a round trip before `command`.
+///
+/// A strict write that builds on the stored data always wants them, so that its effect and its reply are the same as on
+/// a single copy. A sloppy write saves the round trip, unless a stale copy would leave a removal or a new expiry time
+/// without effect, or this node knows that it has missed writes.
+fn wants_other_copies(command: &Command, route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
+    let is_strict = !consistency.sloppy;
+    // A usable replica counts even if it has been silent for a moment, because it may well acknowledge the removal.
+    let may_miss_its_effect = || command.needs_latest() && has_usable_peer(route, ctx);
+    match command {
+        Command::Edit { .. } => is_strict || may_miss_its_effect() || is_behind(route, ctx),
+        Command::Delete { context: None } => is_strict || is_behind(route, ctx),
+        // A sloppy put asks for the expiry time in a separate query (`depends_on_lifetime`).
+        Command::Put { expiry: Expiry::Keep, .. } => is_strict,
+        _ => false,
+    }
+}
+
+/// Returns whether this node knows that it has missed writes, and can ask another node for them.
+fn is_behind(route: &Route, ctx: &Context) -> bool {
+    ctx.awaits_hints(ctx.me()) && can_ask(route, ctx)
+}
+
+/// Returns whether another replica of the key is usable, although it may be silent.
+fn has_usable_peer(route: &Route, ctx: &Context) -> bool {
+    route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.usable(node))
 }
 
 /// Returns whether another replica responds or, if no other replica is usable, a node that keeps hints does. Replicas
 /// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
 fn can_ask(route: &Route, ctx: &Context) -> bool {
-    let others = || route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
-    others().any(|&node| ctx.responds(node))
-        || !others().any(|&node| ctx.usable(node)) && !keepers(route.placement, route.slot, ctx).is_empty()
+    route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.responds(node))
+        || !has_usable_peer(route, ctx) && !keepers(route.placement, route.slot, ctx).is_empty()
 }
 
 /// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
@@ -145,7 +160,7 @@ pub fn first_quorum(
     }
     let must = consistency.sloppy
         && certainty(route, ctx) == Certainty::Alone
-        && route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.usable(node))
+        && has_usable_peer(route, ctx)
         && is_fragile(request, replica, ctx);
     // The write that this node has missed may have had a higher W.
     must.then(|| write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx))?
