@@ -83,6 +83,10 @@ pub fn adopt(
         Adopted::News => {}
     }
     after_adoption(before, shared, cluster, at, env);
+    if yields {
+        // The hand-over cannot tell this node's own writes from those that the rebuild is about to fetch.
+        remove_surplus(shared, cluster, at, env)?;
+    }
     Ok(())
 }
 

@@ -58,7 +58,10 @@ impl SurplusRemoval {
         let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
         let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
         let is_unsettled = replica.store.is_counting() || replica.store.ingestion.is_pending();
-        if keeps_all || ctx.identity.loss().is_some() || is_unsettled {
+        // A hand-over must not wait for a rebuild. That cannot end while a replica is down, and everything that it
+        // fetches would become a hint too.
+        let awaits_rebuild = ctx.identity.loss().is_some() && surplus != Surplus::Unknown;
+        if keeps_all || awaits_rebuild || is_unsettled {
             return false;
         }
         // The trees omit unreadable keys, so a hand-over would skip their slots. Only corrupt keys are beyond help.
@@ -124,7 +127,8 @@ impl SurplusRemoval {
         ctx: &mut Context,
     ) -> Result<(), StoreError> {
         let is_own = placement.owns(ctx.me(), self.next.0);
-        let target = placement.replicas(self.next.0).iter().copied().find(|&node| node != ctx.me());
+        let others = placement.replicas(self.next.0).iter().copied().filter(|&node| node != ctx.me());
+        let target = others.min_by_key(|&node| !ctx.usable(node));
         if !is_own && !keys.is_empty() {
             replica.numbering.has_dropped();
             ctx.fact(Fact::SurplusRemoved);
