@@ -25,7 +25,10 @@ use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 impl<V: Value> SiblingsOf<V> {
     /// Returns whether these siblings are meaningful only in the cluster that wrote them.
     pub fn depends_on_series(&self) -> bool {
-        self.clock().floor() > 0 || self.dots().any(|dot| self.renumber(dot) != dot)
+        // The removal of a member or field is recorded only in the clock, which must cover the new dot of a stale copy.
+        let clock = self.clock();
+        let mut dots = self.dots().chain(clock.entries().iter().chain(clock.cloud()).copied());
+        clock.floor() > 0 || dots.any(|dot| self.renumber(dot) != dot)
     }
 
     /// Returns whether a floor can ever cover all the writes. If not, the key's tombstone is permanent.
