@@ -509,7 +509,10 @@ impl Cluster {
         let is_member = |layout: &Layout| layout.member(identity.node).is_some();
         let mut notes = self.notes.after(history, identity.node);
         let is_other = self.layout().version > 0 && self.layout().founding != placement.id().founding;
-        if is_other {
+        // A former member's data is stale: the members have it, and may since have deleted and swept its keys.
+        let is_former =
+            notes.has_left && self.placement().is_some_and(|it| it.member(identity.node).is_none());
+        if is_other && !is_former {
             notes.surplus = Surplus::Unknown;
         }
         match notes.save(env.disk) {
