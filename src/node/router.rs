@@ -137,6 +137,7 @@ impl Node {
             Message::TimeWanted(question) => self.act(env, |_, ctx| ctx.tell_time(from, question)),
             Message::Time(question, wall) => self.act(env, |at, ctx| at.on_time(from, question, wall, ctx)),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
+            Message::Layouts(history) if self.cluster.is_hearsay(from, &history) => {}
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),
             Message::Decision(decision) => self.follow(env, |shared, cluster, at, env| {

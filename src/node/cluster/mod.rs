@@ -490,6 +490,12 @@ impl Cluster {
         own.is_some_and(|own| own.newest().founding != news.newest().founding && own.yields_to(news))
     }
 
+    /// Returns whether `news` would dissolve this node's cluster on the word of a node that is not a member of the
+    /// other one. A spare or a former member can outlive its cluster, and nobody could change that cluster's layout.
+    pub fn is_hearsay(&self, from: NodeId, news: &History) -> bool {
+        self.yields_to(news) && !news.nodes().contains(&from)
+    }
+
     /// Adopts any layouts in `news` that this node does not yet have. A layout takes effect only once it is on disk.
     pub fn adopt(
         &mut self,
