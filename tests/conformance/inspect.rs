@@ -84,7 +84,7 @@ fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     assert!(report.is_sound && report.text.contains("torn tail: 0 bytes\n"), "{}", report.text);
     let dump = data::look(&real.path, false, true).expect("the files are readable");
     let json: serde_json::Value = serde_json::from_str(&dump.text).expect("one object");
-    assert_eq!(json["sound"], true);
+    assert!(json["sound"].is_null(), "a listing does not check the tables: {json}");
     let table = json["tables"][0]["file"].as_str().expect("a table").to_string();
 
     let path = real.path.join(&table);

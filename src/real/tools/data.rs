@@ -141,13 +141,14 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
             _ => findings::advice(&found, Prospects::of(disk, members.len())),
         };
         let mut json = json_of(&found, &advice);
-        (json["sound"], json["inventory_findings"]) = (is_sound.into(), json!(flaws));
-        let verdict = match (is_sound, is_end_known) {
+        (json["sound"], json["inventory_findings"]) = (verdict(is_sound, verify), json!(flaws));
+        let summary = match (is_sound, is_end_known) {
+            (true, _) if !verify => "the tables' contents were not checked: run `kvnode data verify`",
             (true, true) => "sound",
             (true, false) => "no damage found, but the end of the log cannot be verified",
             (false, _) => "damaged",
         };
-        let text = std::format!("{}{verdict}\n", text_of(&found, flaws.as_deref(), &advice, verify));
+        let text = std::format!("{}{summary}\n", text_of(&found, flaws.as_deref(), &advice, verify));
         io::Result::Ok((text, json, is_sound))
     };
     let (mut text, mut json, mut is_sound) = inspect(0)?;
@@ -157,8 +158,13 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         text += &std::format!("\n{}\n{own_text}", member.display());
         json["other_members"][member.display().to_string()] = own_json;
     }
-    json["sound"] = is_sound.into();
+    json["sound"] = verdict(is_sound, verify);
     Ok(Report { text: if as_json { json.to_string() } else { text }, is_sound })
+}
+
+/// Returns the `sound` field. A listing does not read the tables' blocks, so it can find damage but not rule it out.
+fn verdict(is_sound: bool, verify: bool) -> Value {
+    if is_sound && !verify { Value::Null } else { is_sound.into() }
 }
 
 /// Fails if this user may not read `folder` or one of the node's files. [`Disk`] would report that as an I/O error.
@@ -222,6 +228,7 @@ fn text_of(found: &Inspection, flaws: Option<&[String]>, advice: &[String], veri
         }
     }
     match flaws {
+        Some([]) if !verify => line(std::format_args!("the files' lengths match the backup's inventory")),
         Some([]) => line(std::format_args!("the files match the backup's inventory")),
         flaws => flaws.into_iter().flatten().for_each(|flaw| line(std::format_args!("INVENTORY: {flaw}"))),
     }
