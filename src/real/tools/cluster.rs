@@ -188,10 +188,9 @@ fn status(reply: &Value) -> String {
         out += "WARNING: this node has no room to hold more writes for other nodes: bring back or remove the \
                 missing members,\nor raise `limits.hints_bytes_max` and `limits.hints_max`\n";
     }
-    if members
-        .iter()
-        .any(|member| member["old_data"] == true && member["slots"].is_null() && member["join"] != "spare")
-    {
+    // The members still need the data of a node that is leaving, so its directory must not be emptied yet.
+    let mut former = members.iter().filter(|it| it["slots"].is_null() && it["awaited"] != true);
+    if former.any(|it| it["old_data"] == true && it["join"] != "spare") {
         out += "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`\n";
     }
     out += &doubts(members);
@@ -587,6 +586,15 @@ mod tests {
         assert_eq!(shown(2, "up"), [true, true]);
         assert_eq!(shown(2, "down"), [false, false]);
         assert_eq!(shown(0, "down"), [true, false]);
+    }
+
+    #[test]
+    fn the_status_does_not_suggest_emptying_a_node_that_is_still_leaving() {
+        let advises = |is_awaited: bool| {
+            let former = serde_json::json!({ "state": "up", "old_data": true, "awaited": is_awaited });
+            status(&serde_json::json!({ "layout": 3, "members": [former] })).contains("to rejoin")
+        };
+        assert_eq!([true, false].map(advises), [false, true]);
     }
 
     #[test]
