@@ -67,6 +67,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
 /// Returns the cluster's members and state, as seen by this node.
 pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();
+    let abort = look.abort().zip(placement);
     let members: Vec<Value> = status
         .members
         .iter()
@@ -117,6 +118,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "damaged_tables": status.damaged_tables,
         "pending": look.has_plan(),
         "abortable": look.abort().is_some_and(|abort| orders::outcome(&abort, look, status).is_ok()),
+        "abort_needs_force": abort.is_some_and(|(abort, it)| orders::check_abort(&abort, it).is_err()),
         "layouts_full": look.has_no_room(),
         "replicas_full": look.has_too_many_replicas(),
         "nodes_wanted": status.nodes_wanted,
@@ -197,6 +199,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "slots_short": short.iter().map(|[first, last]| last - first + 1).sum::<u16>(),
         "slots_short_ranges": short,
         "slots_without_majority": count(&|slot| 2 * up(holders(slot)) <= holders(slot).len()),
+        "slots_failing": orders.gone.is_empty().then(|| Outage::of(look).without_majority),
         "slots_without_replica": count(&|slot| up(holders(slot)) == 0),
         "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),
         "added": ordered(false),

@@ -484,7 +484,8 @@ fn change(reply: &Value) -> String {
     if limit.is_none() && reply["abortable"] == true && silent.len() > 1 && silent.iter().all(is_newcomer) {
         return out
             + "several nodes that are receiving data are unresponsive, so some keys may be unavailable: restart them, \
-               or restore the previous membership with\n    kvnode cluster abort\n";
+               or restore the previous membership with\n"
+            + abort(reply);
     }
     for member in silent {
         let node = text(&member["node"]);
@@ -512,9 +513,20 @@ fn change(reply: &Value) -> String {
     out + &match limit {
         Some(limit) => format!("further changes must wait until this one ends: {limit}\n"),
         None if reply["abortable"] == true => {
-            "to restore the previous membership, run\n    kvnode cluster abort\n".into()
+            format!("to restore the previous membership, run\n{}", abort(reply))
         }
         None => String::new(),
+    }
+}
+
+/// Returns the `abort` command that the node would accept.
+fn abort(reply: &Value) -> &'static str {
+    match reply["abort_needs_force"] == true {
+        true => {
+            "    kvnode cluster abort --force\n\
+                 if the new nodes are cut off rather than stopped, this abandons the writes that only they have\n"
+        }
+        false => "    kvnode cluster abort\n",
     }
 }
 
@@ -566,6 +578,15 @@ fn plan(reply: &Value) -> String {
         let lost = &reply["slots_without_replica"];
         out += &format!("\nWARNING: {lost} slots have no responsive replica. All their keys will be lost.");
     }
+    // The older layouts stay in force until the change ends, even if it is an abort.
+    let failing =
+        reply["slots_failing"].as_u64().filter(|&slots| slots > 0 && reply["slots_without_majority"] == 0);
+    out.extend(failing.map(|slots| {
+        format!(
+            "\nWARNING: strong keys fail in {slots} slots. This can last until the change ends, and the change may \
+             wait for members that are down."
+        )
+    }));
     out
 }
 
