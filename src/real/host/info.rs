@@ -34,7 +34,7 @@ pub struct Counters {
     pub hits: u64,
     /// The number of reads that found no value.
     pub misses: u64,
-    /// The number of successful requests.
+    /// The number of successful requests, including conditional writes whose condition was false.
     pub ops_ok: u64,
     /// The number of requests that were rejected and had no effect.
     pub ops_rejected: u64,
@@ -94,7 +94,8 @@ impl Counters {
     pub fn outcome(&mut self, outcome: &Outcome, took: Duration) {
         let kind = match outcome {
             Outcome::Found { .. } | Outcome::Typed { .. } => 0,
-            Outcome::Written { .. } | Outcome::Swapped { .. } => 1,
+            // A false condition, such as a lock that is taken, is an ordinary answer.
+            Outcome::Written { .. } | Outcome::Swapped { .. } | Outcome::Rejected(Rejection::Changed) => 1,
             Outcome::Listed(_) => 2,
             Outcome::Rejected(_) | Outcome::Unknown { .. } => 3,
         };
@@ -109,7 +110,8 @@ impl Counters {
             | Outcome::Typed { .. }
             | Outcome::Listed(_)
             | Outcome::Written { .. }
-            | Outcome::Swapped { .. } => {
+            | Outcome::Swapped { .. }
+            | Outcome::Rejected(Rejection::Changed) => {
                 self.ops_ok += 1;
             }
             Outcome::Rejected(why) => {
@@ -229,6 +231,13 @@ mod tests {
             standing: Default::default(),
             hints: 0,
         }
+    }
+
+    #[test]
+    fn a_false_condition_is_not_a_failure() {
+        let mut counters = Counters::default();
+        counters.outcome(&Outcome::Rejected(Rejection::Changed), Duration::ZERO);
+        assert_eq!((counters.ops_ok, counters.ops_rejected, counters.requests[1].counts[0]), (1, 0, 1));
     }
 
     #[test]
