@@ -39,6 +39,7 @@ type Info = BTreeMap<String, String>;
 
 #[derive(Debug)]
 struct Sample {
+    /// When the members were asked. Those that respond do so long before the others time out.
     at: Instant,
     /// The reply to `KV.CLUSTER STATUS`.
     cluster: Value,
@@ -89,7 +90,7 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
             }
         }
         let cluster: Value = serde_json::from_str(&cluster?).map_err(io::Error::other)?;
-        let mut asked = JoinSet::new();
+        let (at, mut asked) = (Instant::now(), JoinSet::new());
         for member in members(&cluster) {
             let (Some(node), Some(clients)) = (member["node"].as_str(), member["clients"].as_str()) else {
                 continue;
@@ -107,7 +108,7 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
                 Err(error) => errors.extend([(node, error.to_string())]),
             }
         }
-        Ok(Sample { at: Instant::now(), cluster, infos, errors })
+        Ok(Sample { at, cluster, infos, errors })
     })
 }
 
@@ -161,9 +162,14 @@ fn compare(before: &Sample, now: &Sample) -> Value {
             row["error"] = json!(member["node"].as_str().and_then(|node| now.errors.get(node)));
             return row;
         };
-        // A restart resets the counters to zero, so pre-restart values are not subtracted.
-        let is_same = |old: &&Info| old.get("process_id") == info.get("process_id");
-        let old = before.infos.get(node).filter(is_same).unwrap_or(&nothing);
+        for name in ["uptime_in_seconds", "open_ops", "queue_events", "hints", "damaged_tables"] {
+            row[name] = number(info, name).into();
+        }
+        row["rebuilding"] = (number(info, "rebuilding") > 0).into();
+        // The rates of a node that missed the previous sample are unknown: its counters cover its whole life.
+        let Some(old) = before.infos.get(node) else { return row };
+        // A restart resets the counters to zero. In a container, the process ID stays the same.
+        let old = if old.get("run_id") == info.get("run_id") { old } else { &nothing };
         let rate = |names: &[&str]| {
             let since = names.iter().map(|name| number(info, name).saturating_sub(number(old, name)));
             (since.sum::<u64>() as f64 / seconds).round()
@@ -176,10 +182,6 @@ fn compare(before: &Sample, now: &Sample) -> Value {
         row["repairs_per_second"] = rate(&REPAIRS).into();
         row["p50_ms"] = percentile(&counts, 50).into();
         row["p99_ms"] = percentile(&counts, 99).into();
-        for name in ["uptime_in_seconds", "open_ops", "queue_events", "hints", "damaged_tables"] {
-            row[name] = number(info, name).into();
-        }
-        row["rebuilding"] = (number(info, "rebuilding") > 0).into();
         row
     });
     let rows: Vec<Value> = rows.collect();
@@ -261,6 +263,21 @@ mod tests {
             text(&json!({ "members": [{ "node": "n2", "state": "up", "error": "n2:6379: WRONGPASS" }] }));
         assert!(text.starts_with("0 requests per second, 0 failed"), "{text}");
         assert!(text.contains("leave out 1 of the nodes") && text.contains("WRONGPASS"), "{text}");
+    }
+
+    #[test]
+    fn a_member_that_missed_the_previous_sample_has_no_rate() {
+        let start = Instant::now();
+        let sample = |at, info: Option<&str>| Sample {
+            at,
+            cluster: json!({ "members": [{ "node": "n1" }] }),
+            infos: info.map(|text| ("n1".into(), parse(text))).into_iter().collect(),
+            errors: BTreeMap::new(),
+        };
+        let now = sample(start + EVERY, Some("run_id:a\nops_ok:900"));
+        let rates = [None, Some("run_id:a\nops_ok:880"), Some("run_id:b\nops_ok:5000")]
+            .map(|info| compare(&sample(start, info), &now)["members"][0]["requests_per_second"].as_f64());
+        assert_eq!(rates, [None, Some(20.0), Some(900.0)]);
     }
 
     #[test]
