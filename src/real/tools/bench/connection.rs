@@ -171,13 +171,18 @@ impl Connection {
             match result {
                 Some(Ok(())) => {}
                 Some(Err(_)) => {
-                    self.tally.borrow_mut().failed("DISCONNECTED", open.max(1));
+                    self.tally.borrow_mut().failed("DISCONNECTED", open);
+                    self.tally.borrow_mut().broken += 1;
                     self.output.clear();
                     self.input.clear();
                     self.node += 1;
                     sleep(PAUSE).await;
                 }
-                None => return self.tally.borrow_mut().failed("UNANSWERED", open),
+                None => self.tally.borrow_mut().failed("UNANSWERED", open),
+            }
+            // If the server hangs or is gone, `send_due` never notices that the run has ended.
+            if !self.has_ended && Instant::now() >= run.end() {
+                self.end();
             }
         }
     }

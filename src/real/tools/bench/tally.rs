@@ -23,14 +23,16 @@ pub struct Tally {
     pub errors: BTreeMap<String, u64>,
     /// The number of reads of missing keys.
     pub missing: u64,
-    /// The number of requests that were due but never sent because too many were already outstanding.
+    /// The number of requests that were due but never sent, because the server was too slow or unreachable.
     pub unsent: u64,
+    /// The number of connections that were lost or could not be opened.
+    pub broken: u64,
 }
 
 impl Default for Tally {
     fn default() -> Tally {
         let latencies = KINDS.map(|_| Histogram::new(DIGITS).expect("the number of digits is valid"));
-        Tally { latencies, errors: BTreeMap::new(), missing: 0, unsent: 0 }
+        Tally { latencies, errors: BTreeMap::new(), missing: 0, unsent: 0, broken: 0 }
     }
 }
 
@@ -56,6 +58,7 @@ impl Tally {
         other.errors.iter().for_each(|(word, &count)| self.failed(word, count));
         self.missing += other.missing;
         self.unsent += other.unsent;
+        self.broken += other.broken;
     }
 
     /// Returns the number of successful requests.
@@ -83,6 +86,7 @@ impl Tally {
             "seconds": seconds, "operations": self.operations(),
             "operations_per_second": self.operations() as f64 / seconds,
             "latency_ns": latencies, "errors": self.errors, "missing": self.missing, "unsent": self.unsent,
+            "broken_connections": self.broken,
         });
         let Value::Object(fields) = fields else { unreachable!("the value above is an object") };
         fields
@@ -107,13 +111,16 @@ impl Tally {
         for (word, count) in &self.errors {
             out += &format!("requests that failed with {word}: {count}\n");
         }
+        if self.broken > 0 {
+            out += &format!("connections that were lost or could not be opened: {}\n", self.broken);
+        }
         if self.missing > 0 {
             out += &format!("reads of missing keys: {}\n", self.missing);
         }
         if self.unsent > 0 {
             out += &format!(
-                "requests that were due but not sent: {} (too many requests were already outstanding; lower --rate, \
-                 or raise --connections or --pipeline)\n",
+                "requests that were due but not sent: {} (the latencies leave them out; if the server is up, lower \
+                 --rate, or raise --connections or --pipeline)\n",
                 self.unsent
             );
         }
