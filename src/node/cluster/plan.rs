@@ -275,7 +275,8 @@ fn defer_first_zones(members: &mut [Member], current: &Layout, known: &[(&Card, 
 }
 
 /// Returns the next layout, or `None` if it would change nothing or has to wait. A change that would needlessly reduce
-/// the number of copies is held back, because a mistake in the `host` settings must not do that on its own.
+/// the number of copies is held back, because a mistake in the `host` settings must not do that on its own. So is a
+/// change that [splits a host](splits_host).
 fn successor(
     placement: &Placement,
     (n, mut members, lost): (u8, Vec<Member>, Vec<NodeId>),
@@ -299,10 +300,21 @@ fn successor(
     }
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
+    let is_risky = |next: &Layout| next.copies() < current.copies() || splits_host(current, next);
     match current.next(n, members, lost) {
-        Ok(next) if is_optional && next.copies() < current.copies() => only_new_disks(&next, placement),
+        Ok(next) if is_optional && is_risky(&next) => only_new_disks(&next, placement),
         next => Some(next),
     }
+}
+
+/// Returns whether `next` separates members that share a host in `current`. If a process restarts with a new address,
+/// host or zone, the news about its members arrives one by one. A layout in between could put two replicas on that
+/// machine, and its correction might then be held back for reducing the number of copies.
+fn splits_host(current: &Layout, next: &Layout) -> bool {
+    let mut new_sites = SortedMap::new();
+    let hosted = current.members().iter().filter(|old| old.site.host.is_some());
+    let mut moves = hosted.filter_map(|old| Some((&old.site, &next.member(old.node)?.site)));
+    moves.any(|(old, new)| new_sites.insert(old, new).is_some_and(|other| other != new))
 }
 
 /// Returns a layout that takes nothing from `held_back` but the members' new disks, if there are any. A member has no
@@ -590,6 +602,23 @@ mod tests {
             next(NodeId(1), &placement, &join, Role::Manual, &bench.view, &|_, _| false).is_some()
         });
         assert_eq!(is_proposed, [true, false]);
+    }
+
+    #[test]
+    fn a_host_is_renamed_only_once_all_its_members_have_the_new_name() {
+        let members = |hosts: [&str; 3]| {
+            let site = |host: &str| Site { host: Some(host.into()), ..card(1).site };
+            Vec::from_iter(
+                (1..).zip(hosts).map(|(node, host)| Member::new(NodeId(node), site(host), 1, node)),
+            )
+        };
+        let placement = Placement::of(&Layout::new(1, 3, members(["a"; 3])).expect("a valid layout"));
+        let view = &Bench::new(3).view;
+        let changes = |hosts, is_ordered| {
+            successor(&placement, (3, members(hosts), Vec::new()), is_ordered, view).is_some()
+        };
+        assert!(!changes(["b", "b", "a"], false));
+        assert!(changes(["b", "b", "b"], false) && changes(["b", "b", "a"], true));
     }
 
     #[test]
