@@ -227,6 +227,8 @@ pub fn next(
             match members.iter_mut().find(|member| is_replaced(member)) {
                 Some(member) if only_replaces && usable(member.node) => {}
                 Some(member) if !is_ordered && may_have_moved(card, member.node, view) => {}
+                // On a single host, the member has the only copy of its keys, and its directory may yet come back.
+                Some(_) if !is_ordered && current.hosts() == 1 => {}
                 None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
                 Some(member) => {
                     lost.push(member.node);

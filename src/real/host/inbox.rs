@@ -404,6 +404,11 @@ impl Inbox {
         self.load.kept.0[usize::from(slot.0)].load(Ordering::Relaxed)
     }
 
+    /// Returns whether the node is a replica of any slot in the newest layout.
+    pub fn has_slots(&self) -> bool {
+        (0..SLOTS).any(|slot| self.keeps(Slot(slot)))
+    }
+
     /// Returns the strong key prefixes.
     pub fn strong(&self) -> Arc<StrongPrefixes> {
         self.load.strong.read().unwrap_or_else(PoisonError::into_inner).clone()

@@ -129,6 +129,10 @@ impl Server {
         let inbox = match &event {
             Event::Peek { key, .. } => self.inbox_for(key),
             Event::List { .. } if self.members.len() > 1 => &self.inbox,
+            // The first member may have been removed or have lost its disk, and only a member can change the cluster.
+            Event::Cluster { .. } => {
+                self.inboxes().find(|inbox| inbox.has_slots()).unwrap_or(&self.members[0].1)
+            }
             _ => &self.members[0].1,
         };
         inbox.offer_client(event);
