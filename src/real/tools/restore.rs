@@ -56,6 +56,10 @@ pub fn run(
         return Err(error(ErrorKind::InvalidInput, backup, what));
     }
     let configs: Vec<NodeConfig> = config.of_members().collect();
+    // A member that was added after the backup has a newer layout, under which the restored members would drop keys.
+    for later in configs.iter().skip(members.len()).filter(|config| config.data.is_dir()) {
+        check_empty(&later.data)?;
+    }
     // The directory locks are held until the restore has finished.
     let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
     let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
@@ -185,11 +189,16 @@ fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     }
     let target = &config.data;
     let disk = folder::open(target).map_err(|error| io::Error::other(error.to_string()))?;
+    check_empty(target)?;
+    Ok(disk)
+}
+
+fn check_empty(target: &Path) -> io::Result<()> {
     if !files(target)?.is_empty() {
         let what = "contains data that a restore would overwrite: move the data elsewhere first";
         return Err(error(ErrorKind::AlreadyExists, target, what));
     }
-    Ok(disk)
+    Ok(())
 }
 
 /// Copies all files except the identity.
