@@ -24,6 +24,8 @@ pub struct Prospects {
     pub is_replicated: Option<bool>,
     /// The node that owns the data, if it is known and can be named in the configuration.
     pub node: Option<NodeId>,
+    /// Whether the process has other members. Their directories lie inside the first member's.
+    pub has_siblings: bool,
 }
 
 impl Prospects {
@@ -36,6 +38,7 @@ impl Prospects {
         Prospects {
             is_replicated: copies.map(|copies| copies > 1),
             node: identity.map(|identity| identity.node),
+            has_siblings: members > 1,
         }
     }
 
@@ -81,6 +84,10 @@ impl Prospects {
             "move this directory aside and start the node at the same address with an empty one: the node then \
              fetches its data from the other replicas, which must be up",
         );
+        if self.has_siblings {
+            rebuild +=
+                ". Put any `member-N` subdirectories back first, because they hold the other members' data";
+        }
         rebuild.extend(self.node.map(|node| {
             format!(". Set node = \"{node}\" first; otherwise, a majority of the members must approve the replacement")
         }));
@@ -108,7 +115,7 @@ mod tests {
 
     #[test]
     fn only_an_error_that_may_be_permanent_leads_to_a_replacement() {
-        let prospects = Prospects { is_replicated: Some(true), node: None };
+        let prospects = Prospects { is_replicated: Some(true), node: None, has_siblings: false };
         let store = OpenError::Storage;
         for (error, said, replaces) in [
             (OpenError::OtherCluster { found: ClusterId::of_name("c") }, "Set `cluster`", false),
@@ -133,7 +140,8 @@ mod tests {
     #[test]
     fn an_empty_directory_is_never_recommended_for_the_only_replica() {
         let ways = [Some(true), Some(false), None].map(|is_replicated| {
-            let advice = Prospects { is_replicated, node: Some(NodeId(7)) }.replacement();
+            let advice =
+                Prospects { is_replicated, node: Some(NodeId(7)), has_siblings: false }.replacement();
             ["with an empty one", "node = \"n7\"", "`kvnode restore`"].map(|way| advice.contains(way))
         });
         assert_eq!(ways, [[true, true, false], [false, false, true], [true, true, true]]);

@@ -98,7 +98,7 @@ fn log_disk(fact: Fact, look: Look) {
         Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
         Fact::DamageTooLarge => warn!(
             "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
-             at the same address with an empty one"
+             at the same address with an empty one, apart from any `member-N` subdirectories"
         ),
         Fact::DamageFound => {
             warn!(
@@ -144,7 +144,7 @@ pub fn log_layout(look: Look) {
     if look.has_left() && look.config().join != Join::Spare {
         warn!(
             "this node has been removed from the cluster: stop it once `kvnode cluster status` shows no change \
-             and no hints on it"
+             and no hints on it. If its process has other members, see \"Many cores\" in the operations manual"
         );
     }
 }

@@ -12,7 +12,7 @@ use std::vec::Vec;
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
-use tracing::{info, warn};
+use tracing::{Instrument, Span, error_span, info, warn};
 
 use crate::real::admin::http::Admin;
 use crate::real::config::NodeConfig;
@@ -94,7 +94,7 @@ impl Process {
         for (Member { inbox, owner, .. }, ((config, Seat { runtime, .. }), ports)) in
             members.into_iter().zip(parts)
         {
-            owners.spawn_on(owner.run(), runtime);
+            owners.spawn_on(owner.run().instrument(label(&config)), runtime);
             let certificates = config.trust.certificates.clone();
             let peers = Peers::new(config.node.cluster, config.trust, inbox.clone());
             runtime.spawn(accept(ports.peers, peers.at_most(peers_max), stop_peers.subscribe()));
@@ -174,6 +174,11 @@ async fn serve_clients(
         hold.extend_while_shut_out(dealer.traffic().clone());
     }
     accept(listener, dealer, stop).await;
+}
+
+/// Returns the span that names a member's directory in its log lines, if it shares the log with other members.
+fn label(config: &NodeConfig) -> Span {
+    if config.members > 1 { error_span!("member", data = %config.data.display()) } else { Span::none() }
 }
 
 /// Returns the reason why an owner task exited. A task that returned no reason must have panicked.
