@@ -145,8 +145,7 @@ impl Node {
             }),
             _ if from != self.shared.identity.node && self.cluster.disowns(from) => {}
             message => {
-                let life = self.shared.identity.generation;
-                let is_stale = message.forwarding().is_some_and(|forwarding| forwarding.life != life);
+                let is_stale = message.forwarding().is_some_and(|it| it.life != self.sender().generation);
                 self.act(env, |at, ctx| at.on_message(sender, message, ctx));
                 if is_stale {
                     // Without this gossip, the sender might keep addressing this node's previous generation.

@@ -406,6 +406,20 @@ fn a_write_whose_coordinator_was_suspended_during_the_query_is_not_applied() {
 }
 
 #[test]
+fn a_sloppy_removal_that_gives_up_on_its_query_after_the_deadline_is_not_applied() {
+    let mut table = Table::new(3);
+    table.request(1, add("set", "a")).expect("written");
+    [2, 3].into_iter().for_each(|node| table.put_to_sleep(node));
+    let tag = table.ask(1, edit("set", None, Update::TakeOut("a".into())));
+    table.put_to_sleep(1);
+    [2, 3].into_iter().for_each(|node| table.wake(node));
+    table.advance(Duration::from_secs(3));
+    table.wake(1);
+    assert!(matches!(table.replies[&tag], Outcome::Rejected(_)), "{:?}", table.replies[&tag]);
+    assert_eq!(leaf(&mut table, 2, "set"), set(&["a"]));
+}
+
+#[test]
 fn a_coordinator_that_is_known_to_be_alone_does_not_wait_before_a_removal() {
     let (mut table, replicas) = split("k");
     table.advance(Duration::from_secs(12));
@@ -461,21 +475,23 @@ fn a_removal_queries_replicas_that_have_been_silent_for_a_moment() {
 }
 
 #[test]
-fn a_delete_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_acknowledged() {
-    let mut table = Table::new(5);
-    let (replicas, _) = table.replicas("set");
-    table.request(replicas[0], add("set", "a")).expect("written");
-    table.partition(&replicas[..1]);
-    table.request(replicas[1], add("set", "b")).expect("written");
-    table.heal();
-    table.close(replicas[2]);
-    table.step(replicas[0], Input::PeerClosed { node: NodeId(replicas[2]) });
-    let tag = table.ask(replicas[0], delete("set", None));
-    table.deliver_except(|message| matches!(message, Message::Stored { beside: Some(_), .. }));
-    assert!(!table.replies.contains_key(&tag));
-    table.wake(replicas[0]);
-    table.deliver();
-    assert_eq!(leaf(&mut table, replicas[1], "set"), None);
+fn a_plain_write_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_acknowledged() {
+    for (write, left) in [(delete("set", None), 0), (put_with("set", "new", None), 1)] {
+        let mut table = Table::new(5);
+        let (replicas, _) = table.replicas("set");
+        table.request(replicas[0], add("set", "a")).expect("written");
+        table.partition(&replicas[..1]);
+        table.request(replicas[1], add("set", "b")).expect("written");
+        table.heal();
+        table.close(replicas[2]);
+        table.step(replicas[0], Input::PeerClosed { node: NodeId(replicas[2]) });
+        let tag = table.ask(replicas[0], write);
+        table.deliver_except(|message| matches!(message, Message::Stored { beside: Some(_), .. }));
+        assert!(!table.replies.contains_key(&tag));
+        table.wake(replicas[0]);
+        table.deliver();
+        assert_eq!(table.get(replicas[1], "set").0.len(), left);
+    }
 }
 
 #[test]
