@@ -162,6 +162,15 @@ impl History {
         }
     }
 
+    /// Returns whether this cluster yields to `other`, but only on the word of one of its members. A spare or a former
+    /// member can outlive its cluster, whose layout nobody could then change. A lone founder believes any node of a
+    /// larger cluster, because it has probably lost its disk and must stop accepting writes.
+    pub fn yields_only_to_members(&self, other: &History) -> bool {
+        self.newest().founding != other.newest().founding
+            && self.yields_to(other)
+            && (self.lone_founder().is_none() || other.lone_founder().is_some())
+    }
+
     /// Returns the founder if this history shows that the cluster has never had another member.
     pub fn lone_founder(&self) -> Option<&Member> {
         match self.newest().members() {

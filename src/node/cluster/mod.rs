@@ -491,9 +491,10 @@ impl Cluster {
     }
 
     /// Returns whether `news` would dissolve this node's cluster on the word of a node that is not a member of the
-    /// other one. A spare or a former member can outlive its cluster, and nobody could change that cluster's layout.
+    /// other one, [although it takes a member](History::yields_only_to_members).
     pub fn is_hearsay(&self, from: NodeId, news: &History) -> bool {
-        self.yields_to(news) && !news.nodes().contains(&from)
+        self.notes.history.as_ref().is_some_and(|own| own.yields_only_to_members(news))
+            && !news.nodes().contains(&from)
     }
 
     /// Adopts any layouts in `news` that this node does not yet have. A layout takes effect only once it is on disk.
