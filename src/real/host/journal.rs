@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::member::gossip::Join;
 use crate::node::fact::Fact;
 use crate::node::look::Look;
+use crate::ring::history::History;
 use crate::ring::layout::Layout;
 
 /// Logs the notable facts from one step. `generation` is the node's generation number after the step.
@@ -117,6 +118,22 @@ fn log_disk(fact: Fact, look: Look) {
         Fact::DamageRepaired => info!("a damaged table has been repaired"),
         _ => {}
     }
+}
+
+/// Logs a warning if the cluster of `theirs` ignores this node, which seems to have outlived its own cluster. Returns
+/// whether it has done so.
+pub fn log_leftover(theirs: &History, me: NodeId, look: Look) -> bool {
+    let is_leftover = look.placement().is_some_and(|own| {
+        theirs.yields_only_to_members(own.history())
+            && own.history().nodes().into_iter().all(|node| node != me && !look.view().usable(node))
+    });
+    if is_leftover {
+        warn!(
+            "another cluster of the same name ignores this node, which is not a member of its own cluster and reaches \
+             none of its members: if that cluster is gone, stop this node and empty its data directory"
+        );
+    }
+    is_leftover
 }
 
 /// Logs the layout with which the node has started, or which it has just adopted.

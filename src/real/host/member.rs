@@ -113,6 +113,7 @@ impl Member {
             counters: Counters::default(),
             callers: Callers::default(),
             founding: None,
+            is_leftover: false,
             quarantine,
             gauges: Gauges::spawn(config.data.clone(), seat.idle.clone(), readers)?,
             parked: Parked::new(&config.node),

@@ -69,6 +69,8 @@ pub struct Owner {
     pub parked: Parked,
     /// The founding ID of the cluster whose settings were last compared with this node's.
     pub founding: Option<u32>,
+    /// Whether the node has warned that it may have outlived its cluster.
+    pub is_leftover: bool,
     pub quarantine: Quarantine,
     pub gauges: Gauges,
     /// The channel for the notification requested by [`Event::AwaitForwards`].
@@ -225,6 +227,11 @@ impl Owner {
     }
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
+        if let Event::Peer { message: Message::Layouts(theirs), .. } = &event
+            && !self.is_leftover
+        {
+            self.is_leftover = journal::log_leftover(theirs, self.node.sender().node, self.node.look());
+        }
         match event {
             Event::Peer { from, message } if self.quarantine.is_active() => self.screen(from, message),
             Event::Peer { from, message } => self.step(Input::Peer { from, message }),
