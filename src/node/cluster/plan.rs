@@ -227,8 +227,8 @@ pub fn next(
             match members.iter_mut().find(|member| is_replaced(member)) {
                 Some(member) if only_replaces && usable(member.node) => {}
                 Some(member) if !is_ordered && may_have_moved(card, member.node, view) => {}
-                // On a single host, the member has the only copy of its keys, and its directory may yet come back.
-                Some(_) if !is_ordered && current.hosts() == 1 => {}
+                // The member's directory may yet come back.
+                Some(member) if !is_ordered && has_only_copy(member.node, placement) => {}
                 None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
                 Some(member) => {
                     lost.push(member.node);
@@ -243,6 +243,13 @@ pub fn next(
         |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
     lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
     successor(placement, (n, members, lost), is_ordered && !is_resize, view)
+}
+
+/// Returns whether `node` belongs to a cluster that has had only one host, so that no other member has all its keys. A
+/// second host does not count until it has fetched its data.
+pub fn has_only_copy(node: NodeId, placement: &Placement) -> bool {
+    let oldest = placement.oldest().layout();
+    oldest.member(node).is_some_and(|member| member.site.host.is_some()) && oldest.hosts() == 1
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
@@ -621,6 +628,20 @@ mod tests {
         };
         assert!(!changes(["b", "b", "a"], false));
         assert!(changes(["b", "b", "b"], false) && changes(["b", "b", "a"], true));
+    }
+
+    #[test]
+    fn a_member_of_the_only_host_has_the_only_copy_until_another_host_has_its_data() {
+        let member = |(node, host): (u64, &str)| {
+            Member::new(NodeId(node), Site { host: Some(host.into()), ..card(1).site }, 1, node)
+        };
+        let members = [(1, "a"), (2, "a"), (3, "b")].map(member);
+        let first = Layout::new(1, 3, members[..2].into()).expect("a valid layout");
+        let second = first.next(3, members.into(), Vec::new()).expect("a valid layout");
+        assert!(!has_only_copy(NodeId(2), &Placement::of(&second)));
+        let history = History::from(first).followed_by(second).expect("there is room");
+        let placement = Placement::during(&history, None).expect("a placement");
+        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &placement)), [true, false]);
     }
 
     #[test]

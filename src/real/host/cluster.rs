@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::base::time::Instant;
-use crate::node::cluster::plan::{Order, Orders};
+use crate::node::cluster::plan::{Order, Orders, has_only_copy};
 use crate::node::input::Input;
 use crate::node::look::Look;
-use crate::node::status::Status;
+use crate::node::status::{MemberStatus, Status};
 use crate::real::host::orders::{self, Change};
 use crate::real::host::outage::Outage;
 use crate::ring::placement::Placement;
@@ -68,38 +68,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
 pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();
     let abort = look.abort().zip(placement);
-    let members: Vec<Value> = status
-        .members
-        .iter()
-        .map(|member| {
-            json!({
-                "node": member.node.to_string(),
-                "address": member.address.to_string(),
-                "clients": member.clients.as_ref().map(ToString::to_string),
-                "zone": member.site.zone.to_string(),
-                "host": member.site.host.as_ref().map(ToString::to_string),
-                "state": member.state.name(),
-                "broken_link": member.has_broken_link,
-                "stores_late": member.stores_late,
-                "lacks_layout": member.lacks_layout,
-                "keeps_hints": member.keeps_hints,
-                "accused_by": names(&member.accusers),
-                "version": member.version,
-                "slots": member.slots,
-                "moving": member.is_fetching,
-                "awaited": member.is_awaited,
-                "needs_force": look.needs_force(member.node),
-                "join": member.standing.join.name(),
-                "old_data": member.standing.has_old_data,
-                "busy_percent": member.standing.load.busy,
-                "disk_percent": member.standing.load.fill,
-                "bytes": member.standing.stored_kib.saturating_mul(1024),
-                "hints": member.hints,
-                "fetched_percent": member.standing.transfer.map(|transfer| transfer.percent),
-                "seconds_left": member.standing.transfer.and_then(|it| it.seconds_left.filter(|_| it.percent > 0)),
-            })
-        })
-        .collect();
+    let members: Vec<Value> = status.members.iter().map(|member| describe_member(member, look)).collect();
     json!({
         "node": status.node.to_string(),
         "layout": status.layout,
@@ -134,6 +103,36 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "sweep_waits_for": names(&look.sweep_waits_for()),
         "sweep_wait_seconds": status.sweep_wait.span.as_millis() / 1000,
         "sweep_overdue": status.sweep_wait.warnings > 0,
+    })
+}
+
+fn describe_member(member: &MemberStatus, look: Look) -> Value {
+    json!({
+        "node": member.node.to_string(),
+        "address": member.address.to_string(),
+        "clients": member.clients.as_ref().map(ToString::to_string),
+        "zone": member.site.zone.to_string(),
+        "host": member.site.host.as_ref().map(ToString::to_string),
+        "state": member.state.name(),
+        "broken_link": member.has_broken_link,
+        "stores_late": member.stores_late,
+        "lacks_layout": member.lacks_layout,
+        "keeps_hints": member.keeps_hints,
+        "accused_by": names(&member.accusers),
+        "version": member.version,
+        "slots": member.slots,
+        "moving": member.is_fetching,
+        "awaited": member.is_awaited,
+        "needs_force": look.needs_force(member.node),
+        "only_copy": look.placement().is_some_and(|placement| has_only_copy(member.node, placement)),
+        "join": member.standing.join.name(),
+        "old_data": member.standing.has_old_data,
+        "busy_percent": member.standing.load.busy,
+        "disk_percent": member.standing.load.fill,
+        "bytes": member.standing.stored_kib.saturating_mul(1024),
+        "hints": member.hints,
+        "fetched_percent": member.standing.transfer.map(|transfer| transfer.percent),
+        "seconds_left": member.standing.transfer.and_then(|it| it.seconds_left.filter(|_| it.percent > 0)),
     })
 }
 
@@ -187,6 +186,9 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         let nodes = orders.nodes.iter().filter(|(_, order)| order.leaves() == leaves);
         nodes.map(|(node, _)| node.to_string()).collect::<Vec<_>>()
     };
+    let is_forced = !orders.gone.is_empty()
+        || orders.nodes.values().any(|order| *order == Order::ForceLeave)
+        || after.layout().lost().iter().any(|&node| has_only_copy(node, before));
     let short = ranges(|slot| look.copies(slot) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,
@@ -201,7 +203,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "slots_without_majority": count(&|slot| 2 * up(holders(slot)) <= holders(slot).len()),
         "slots_failing": orders.gone.is_empty().then(|| Outage::of(look).without_majority),
         "slots_without_replica": count(&|slot| up(holders(slot)) == 0),
-        "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),
+        "forced": is_forced,
         "added": ordered(false),
         "removed": ([ordered(true), names(&orders.gone)].concat()),
         "nodes": moves,

@@ -292,6 +292,13 @@ fn successors(members: &[Value]) -> String {
                  kvnode cluster commit --add {new} --remove ID\n"
             ));
         }
+        if tenant["only_copy"] == true && tenant["state"] != "up" {
+            return Some(format!(
+                "WARNING: {new} has started at the address of {old}, which has the only copy of its keys.\n\
+                 Stop the process and put that member's directory back, or restore a backup.\n\
+                 To abandon these keys for good, run\n    kvnode cluster add {new}\n"
+            ));
+        }
         Some(format!(
             "{new} has the address of {old}. If both are running, correct `advertise` on {new}.\n\
              Otherwise, if it does not take that member's place by itself, run\n    \
@@ -616,6 +623,16 @@ mod tests {
             status(&serde_json::json!({ "layout": 3, "members": [former] })).contains("to rejoin")
         };
         assert_eq!([true, false].map(advises), [false, true]);
+    }
+
+    #[test]
+    fn the_status_warns_before_it_suggests_replacing_the_only_copy() {
+        let warns = |is_only: bool| {
+            let old =
+                serde_json::json!({ "address": "a", "state": "down", "slots": 9, "only_copy": is_only });
+            successors(&[old, serde_json::json!({ "address": "a", "state": "up" })]).contains("abandon")
+        };
+        assert_eq!([true, false].map(warns), [true, false]);
     }
 
     #[test]
