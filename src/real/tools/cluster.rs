@@ -331,6 +331,10 @@ fn outdated(reply: &Value, members: &[Value]) -> String {
     if (1..members.len()).contains(&without_zone) {
         out += "a cluster's first zones take effect once every member has one, or after `kvnode cluster commit`\n";
     }
+    if members.iter().any(|member| member["host"].is_string()) {
+        out += "a change that splits a host or leaves fewer copies waits for `kvnode cluster commit`; until then, no \
+                node joins by itself\n";
+    }
     out
 }
 
