@@ -44,6 +44,20 @@ pub fn of_members(data: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
+/// Returns the number of members up to the last one that has a directory. Unlike [`of_members`], looks past a gap.
+pub fn count_members(data: &Path) -> io::Result<usize> {
+    let mut count = 1;
+    for entry in fs::read_dir(data)? {
+        let name = entry?.file_name();
+        let number = name.to_str().and_then(|name| name.strip_prefix(MEMBER)?.parse::<u8>().ok());
+        let number = usize::from(number.unwrap_or(0));
+        if number > count && of_member(data, number - 1).is_dir() {
+            count = number;
+        }
+    }
+    Ok(count)
+}
+
 /// The reason a directory cannot be used as a data directory. The directory is left unchanged.
 #[derive(Debug)]
 pub enum FolderError {
@@ -176,6 +190,16 @@ mod tests {
         fs::write(path.join("wal-0000000001"), b"data").expect("the directory exists");
         open(&path).expect("the directory is unlocked and contains only a node's files");
         fs::remove_dir_all(scratch("one-owner")).ok();
+    }
+
+    #[test]
+    fn members_are_counted_past_a_missing_directory() {
+        let path = scratch("gap");
+        for name in ["member-3", "member-4.old"] {
+            fs::create_dir_all(path.join(name)).expect("the directory can be created");
+        }
+        assert_eq!(count_members(&path).expect("the directory is readable"), 3);
+        fs::remove_dir_all(&path).expect("the directory can be removed");
     }
 
     #[test]

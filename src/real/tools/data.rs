@@ -20,6 +20,8 @@ use crate::real::tools::findings;
 use crate::storage::inspect::{self, Finding, Inspection};
 
 const ANOTHER_BACKUP: &str = "This backup is damaged: use another copy of it, or take a new backup.";
+const MISSING: &str = "This member's directory is missing: put it back if you can. Otherwise, only other hosts or a \
+    complete backup can supply its keys.";
 
 /// Only a clean stop records where the log ends, so a truncation after a crash usually leaves no trace.
 const OPEN_END: &str = "The newest log does not end with a clean stop, so the files cannot show whether writes are \
@@ -118,7 +120,8 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
     let inventory = Inventory::read(path)?;
-    let members = folder::of_members(path)?;
+    let members =
+        Vec::from_iter((0..folder::count_members(path)?).map(|index| folder::of_member(path, index)));
     members.iter().skip(1).try_for_each(|member| check_permissions(member))?;
     let inspect = |index: usize| {
         let path = &members[index];
@@ -153,13 +156,22 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
     };
     let (mut text, mut json, mut is_sound) = inspect(0)?;
     for (index, member) in members.iter().enumerate().skip(1) {
-        let (own_text, own_json, is_member_sound) = inspect(index)?;
+        let (own_text, own_json, is_member_sound) = if member.is_dir() { inspect(index)? } else { missing() };
         is_sound &= is_member_sound;
         text += &std::format!("\n{}\n{own_text}", member.display());
         json["other_members"][member.display().to_string()] = own_json;
     }
     json["sound"] = verdict(is_sound, verify);
     Ok(Report { text: if as_json { json.to_string() } else { text }, is_sound })
+}
+
+/// Returns the text, the JSON and the verdict for a member whose directory is missing although a later member has one.
+fn missing() -> (String, Value, bool) {
+    (
+        std::format!("{MISSING}\ndamaged\n"),
+        json!({ "sound": false, "missing": true, "advice": [MISSING] }),
+        false,
+    )
 }
 
 /// Returns the `sound` field. A listing does not read the tables' blocks, so it can find damage but not rule it out.
