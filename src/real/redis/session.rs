@@ -395,6 +395,7 @@ impl Session {
             }
             (Action::Reset, _) => self.reset(),
             (Action::Transaction(step), _) => return self.transact(step),
+            (Action::Reply(Value::Error(why)), Some(_)) if is_command(words, "EXEC") => self.abort(&why),
             (Action::Watch(_), Some(_)) => self.done(Value::error("ERR WATCH inside MULTI is not allowed")),
             (Action::Watch(Err(error)), None) => {
                 self.watches.refuse();
@@ -432,8 +433,7 @@ impl Session {
             }
             (Action::Client(about), _) => {
                 self.show();
-                let reply = self.server.roll.answer(self.number, about);
-                self.done(reply);
+                self.done(self.server.roll.answer(self.number, about));
             }
             (Action::Ask { requests, shape, full }, _)
                 if requests.len() == 1 || requests.len() <= self.server.depth(OPEN_MAX) =>
@@ -592,6 +592,13 @@ impl Session {
         }
         self.done(reply);
         true
+    }
+
+    /// Discards the transaction because its `EXEC` was rejected. The client assumes that any `EXEC` ends a transaction.
+    fn abort(&mut self, why: &str) {
+        (self.transaction, self.watches) = Default::default();
+        let why = why.strip_prefix("ERR ").unwrap_or(why);
+        self.done(Value::Error(format!("EXECABORT Transaction discarded because of: {why}")));
     }
 
     /// Applies `change` to the connection's options, or resets them if `change` is `None`. Options that would make

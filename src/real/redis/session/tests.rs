@@ -501,6 +501,15 @@ fn an_invalid_or_discarded_transaction_does_nothing() {
 }
 
 #[test]
+fn a_rejected_exec_discards_the_transaction() {
+    let mut bench = Bench::new();
+    bench.session.feed(b"MULTI\r\nSET k v\r\nEXEC x\r\nEXEC\r\n", 0);
+    let aborted = "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command";
+    assert_eq!(bench.output(), format!("+OK\r\n+QUEUED\r\n{aborted}\r\n-ERR EXEC without MULTI\r\n"));
+    assert!(bench.asked().is_empty());
+}
+
+#[test]
 fn a_node_can_refuse_transactions() {
     let mut bench = Bench::new();
     bench.session.server.settings.transactions = Transactions::Refused;
