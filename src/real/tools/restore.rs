@@ -56,13 +56,13 @@ pub fn run(
         return Err(error(ErrorKind::InvalidInput, backup, what));
     }
     let configs: Vec<NodeConfig> = config.of_members().collect();
+    // The directory locks are held until the restore has finished.
+    let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
+    let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     // A member that was added after the backup has a newer layout, under which the restored members would drop keys.
     for later in configs.iter().skip(members.len()).filter(|config| config.data.is_dir()) {
         check_empty(&later.data)?;
     }
-    // The directory locks are held until the restore has finished.
-    let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
-    let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     if !is_whole_cluster {
         check_has_peers(backup, members.len())?;
