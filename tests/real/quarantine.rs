@@ -105,7 +105,7 @@ fn restored_nodes_wait_for_a_member_that_has_joined_since_their_backups() {
     let mut client = newer.connect();
     let mut keys: Vec<String> = (0..20).map(|number| format!("key{number}")).collect();
     for key in &keys {
-        client.insist(&["KV.WITH", "CONSISTENCY", "all", "DO", "SET", key, "new"]);
+        client.insist(&["KV.WITH", "W", "all", "DO", "SET", key, "new"]);
     }
     keys.retain(|key| !held(&mut client, key).is_empty());
     assert!(!keys.is_empty());
@@ -122,7 +122,7 @@ fn restored_nodes_wait_for_a_member_that_has_joined_since_their_backups() {
 
     eventually("a layout that lists the restored disks", || (nodes[0].info("layout") > 2).then_some(()));
     for key in &keys {
-        let read = ["KV.WITH", "CONSISTENCY", "all", "DO", "GET", key];
+        let read = ["KV.WITH", "R", "all", "DO", "GET", key];
         assert_eq!(nodes[0].connect().insist(&read), Value::from("new"), "{key}");
     }
 }

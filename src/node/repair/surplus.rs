@@ -53,23 +53,7 @@ impl SurplusRemoval {
             self.began = None;
             return false;
         };
-        // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it can
-        // rejoin.
-        let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
-        let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
-        let is_unsettled = replica.store.is_counting() || replica.store.ingestion.is_pending();
-        // A hand-over must not wait for a rebuild. That cannot end while a replica is down, and everything that it
-        // fetches would become a hint too.
-        let awaits_rebuild = ctx.identity.loss().is_some() && surplus != Surplus::Unknown;
-        if keeps_all || awaits_rebuild || is_unsettled {
-            return false;
-        }
-        // The trees omit unreadable keys, so a hand-over would skip their slots. Only corrupt keys are beyond help.
-        let store = &replica.store;
-        if surplus == Surplus::Unknown
-            && store.awaits_recount
-            && (!store.engine.is_damaged() || store.engine.may_pass(ctx.disk))
-        {
+        if must_wait(surplus, placement, replica, ctx) {
             return false;
         }
         let (mut budget, start) = (ctx.config.limits.surplus_removed, replica.store.appended());
@@ -148,6 +132,26 @@ impl SurplusRemoval {
         }
         Ok(())
     }
+}
+
+/// Returns whether this node must leave its data alone for now.
+fn must_wait(surplus: Surplus, placement: &Placement, replica: &Replica, ctx: &mut Context) -> bool {
+    // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it can
+    // rejoin.
+    let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
+    let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
+    let store = &replica.store;
+    let is_unsettled = store.is_counting() || store.ingestion.is_pending();
+    // A hand-over must not wait for a rebuild. That cannot end while a replica is down, and everything that it fetches
+    // would become a hint too.
+    let awaits_rebuild = ctx.identity.loss().is_some() && surplus != Surplus::Unknown;
+    if keeps_all || awaits_rebuild || is_unsettled {
+        return true;
+    }
+    // The trees omit unreadable keys, so a hand-over would skip their slots. Only corrupt keys are beyond help.
+    surplus == Surplus::Unknown
+        && store.awaits_recount
+        && (!store.engine.is_damaged() || store.engine.may_pass(ctx.disk))
 }
 
 /// Schedules the next step. A step that has removed anything takes its full pause, even if the disk has cut it short.
