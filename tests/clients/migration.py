@@ -75,6 +75,12 @@ def check(redis, node, port, count):
         reply = migrate(key)
         assert begins(reply, "ERR Target") and f"'{key}'" in reply.text, reply
         assert (redis.call("EXISTS", key), node.call("GET", key)) == (1, b"old"), key
+    # A long error must not spill into the next reply, or Redis takes the `OK` for "text" as the reply for "jobs".
+    keys = [b"\xff" * 1000, "text", "jobs"]
+    for name, key in zip(("RPUSH", "SET", "RPUSH"), keys):
+        redis.call(name, key, 1)
+    redis.call("MIGRATE", "127.0.0.1", port, "", 0, 20_000, "REPLACE", "KEYS", *keys)
+    assert [redis.call("EXISTS", key) for key in keys] == [1, 0, 1]
 
 
 def main(count=150):

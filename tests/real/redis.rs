@@ -26,6 +26,9 @@ fn check(client: &mut Client, lines: &[(&str, &str)]) {
 }
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+/// What Redis 7.0 dumps after `RPUSH k 1`.
+const LIST_PAYLOAD: &[u8] =
+    b"\x12\x01\x02\x09\x09\x00\x00\x00\x01\x00\x01\x01\xff\x0a\x00\x10\x82\x8f\x92\x09\xb3\xf4\x46";
 
 /// Commands and their expected replies, verified against `redis-server` 7.0.
 const AS_IN_REDIS: &[(&str, &str)] = &[
@@ -138,6 +141,9 @@ fn rejected_commands_change_nothing(client: &mut Client) {
         let reply = say(client, &format!("{name} h {} 1", &large[..1025]));
         assert_eq!(reply, "-REJECTED a field name cannot exceed 1024 bytes");
     }
+    // The `MIGRATE` of Redis takes the end of a longer error for the next reply. The payload holds a list.
+    let reply = text(&client.call(&[&b"RESTORE"[..], &[0xff; 1024], b"0", LIST_PAYLOAD, b"REPLACE"]));
+    assert!(reply.starts_with("-UNSUPPORTED cannot store a list") && reply.len() <= 1021, "{reply}");
     for line in ["SELECT 1", "DEL kept", "FLUSHDB"] {
         assert!(say(client, line).contains("only one database"), "{line}");
     }

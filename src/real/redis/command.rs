@@ -32,7 +32,7 @@ use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 use crate::real::redis::spec::{Run, Spec};
 use crate::real::redis::users::User;
-use crate::real::redis::word::{quoted, quoted_key, upper};
+use crate::real::redis::word::{quoted, quoted_key, shortened, upper};
 use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
 
@@ -61,7 +61,7 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
     if let Err(error) | Ok(Action::Watch(Err(error))) = &admitted {
         log_refusal(args[0], error);
     }
-    admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+    admitted.unwrap_or_else(|error| Action::Reply(Value::Error(shortened(error))))
 }
 
 /// Warns the first time that each command is refused as unsupported. Some libraries hide the error and fall back to
@@ -229,6 +229,7 @@ pub(super) mod tests {
     fn a_huge_argument_fails_its_command_and_a_watched_transaction() {
         let huge = "x".repeat(ARGUMENT_MAX + 1);
         assert!(error(&format!("SET k {huge}")).ends_with("split the one in SET 'k'"));
+        assert!(error(&format!("RESTORE {} 0 {huge}", "é".repeat(500))).len() < 1000);
         assert!(matches!(of(&format!("WATCH strong:{huge}")), Action::Watch(Err(_))));
     }
 

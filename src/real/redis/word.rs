@@ -49,3 +49,31 @@ pub fn is_command(words: &[&[u8]], name: &str) -> bool {
 pub fn quoted_key(key: &[u8]) -> impl core::fmt::Display {
     key.get(..KEY_MAX).unwrap_or(key).escape_ascii()
 }
+
+/// The length at which [`shortened`] cuts an error, in bytes. It leaves room for the prefix of a partial failure.
+const ERROR_MAX: usize = 900;
+
+/// Shortens an error so that Redis's `MIGRATE` can read it. `MIGRATE` reads at most 1,023 bytes per reply and takes the
+/// rest for the next reply, so it would delete a refused key from its source because of another key's `OK`.
+pub fn shortened(mut error: String) -> String {
+    if error.len() > ERROR_MAX {
+        // Part of a context is useless.
+        let context = error.find("; context ").unwrap_or(ERROR_MAX);
+        error.truncate(error.floor_char_boundary(context.min(ERROR_MAX)));
+        error.push_str("...");
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_error_is_cut_between_characters_and_before_its_context() {
+        let unknown = |length| std::format!("UNKNOWN; context {}", "c".repeat(length));
+        assert_eq!(shortened(unknown(100)), unknown(100));
+        assert_eq!(shortened(unknown(ERROR_MAX)), "UNKNOWN...");
+        assert_eq!(shortened(std::format!("x{}", "é".repeat(ERROR_MAX))).len(), ERROR_MAX + 2);
+    }
+}

@@ -21,7 +21,7 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Show;
 use crate::real::redis::spec::{ONE, Spec};
 use crate::real::redis::task::Task;
-use crate::real::redis::word::{SYNTAX, integer, quoted_key, upper};
+use crate::real::redis::word::{SYNTAX, integer, quoted_key, shortened, upper};
 
 const RESTORES: &str =
     "Requires `REPLACE`. Accepts strings, sets and hashes, and ignores `IDLETIME` and `FREQ`.";
@@ -52,7 +52,7 @@ fn restore(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
         let max = siblings_bytes_max(node.server.node.value_max as usize);
         // `MIGRATE` sends many keys but reports only the first error, so the error has to name its key.
-        let with_key = |error| format!("{error} (key '{}')", quoted_key(&key));
+        let with_key = |error| shortened(format!("{error} (key '{}')", quoted_key(&key)));
         let content = dump::decode(&payload, max).map_err(|flaw| match flaw {
             Flaw::Checksum => "ERR DUMP payload version or checksum are wrong".into(),
             Flaw::Malformed => "ERR Bad data format".into(),
@@ -70,7 +70,7 @@ fn restore(args: &[&[u8]]) -> Result<Action, String> {
         let content = if until.is_some_and(|until| until <= wall()) { Content::Nothing } else { content };
         replace(&node, &key, content, until).await.map_err(|error| {
             // Clients expect a context at the end of an `UNKNOWN` error.
-            if error.starts_with("UNKNOWN ") { error } else { with_key(error) }
+            if error.starts_with("UNKNOWN ") { shortened(error) } else { with_key(error) }
         })?;
         Ok(Value::Simple("OK"))
     })))
