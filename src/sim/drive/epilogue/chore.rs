@@ -98,6 +98,8 @@ impl Chore {
             Chore::Machine(host, work) => world.schedule_maintenance(host, work, after),
             Chore::Join(host) => world.schedule_maintenance(host, Maintenance::Replace, after),
             Chore::Capacity(host, capacity) => {
+                // The restart would otherwise apply an earlier edit, which would replace this one.
+                world.apply_configuration(host);
                 world.host_mut(host).configure(None, Some(capacity));
                 world.schedule_maintenance(host, Maintenance::Restart, after);
             }

@@ -103,7 +103,7 @@ impl World {
 
     /// Applies the edits made to a node's configuration since the node last started, in the order in which they were
     /// made.
-    pub(super) fn apply_configuration(&mut self, node: usize) {
+    pub fn apply_configuration(&mut self, node: usize) {
         let faults = self.faults.iter().zip(&self.effects).enumerate();
         let edits = faults.filter_map(|(index, (fault, effect))| match &fault.action {
             Action::Configure { node: edited, zone, capacity } if *edited == node && !effect.effective => {
