@@ -98,7 +98,6 @@ impl Part {
         is_place(&self.from)
             && is_place(&self.to)
             && self.from < self.to
-            && self.from.0.0 < SLOTS
             && self.to <= (Slot(SLOTS), Bytes::default())
     }
 }

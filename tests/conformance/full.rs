@@ -282,3 +282,19 @@ fn a_reserve_that_cannot_fit_leaves_the_free_space_alone() {
     store.disk.set_capacity(Some(store.disk.used() + (1 << 20)));
     assert!(attempts(&mut store) > 0 && !store.engine.is_full());
 }
+
+/// A file system reports no free space to a privileged process that can still write.
+#[test]
+fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
+    let mut disk = SimDisk::new();
+    disk.set_capacity(Some(500_000));
+    let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
+    (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
+    while store.files(FileKind::Reserve) > 0 {
+        store.engine.restore_reserve(&mut store.disk);
+    }
+    store.disk.set_capacity(None);
+    store.engine.note_free(Some(0));
+    (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
+    assert!(!store.engine.is_full());
+}

@@ -246,3 +246,16 @@ fn an_expired_key_waits_no_longer_than_an_hour_for_an_absent_replica() {
     assert!(table.peek(first, "k").is_deleted());
     assert_eq!(table.count(Fact::ExpiredUnconfirmed), table.count(Fact::ExpiredDeleted));
 }
+
+/// These index entries cause no reads, so no reply makes the pass go on.
+#[test]
+fn a_pass_over_outdated_index_entries_does_not_wait_for_the_next_round() {
+    let mut table = Table::with(3, |config| config.limits.expiries_examined = 2);
+    for key in (0..100).map(|number| format!("k{number}")) {
+        table.request(1, put(&key, "v", Expiry::At(after(&table, 1)))).expect("written");
+        table.request(1, put(&key, "v", Expiry::Never)).expect("written");
+    }
+    assert_eq!(table.engine_keys(2, EXPIRY_INDEX), 100);
+    table.advance(Duration::from_secs(8));
+    assert_eq!(table.engine_keys(2, EXPIRY_INDEX), 0);
+}

@@ -2,13 +2,13 @@
 //! and the reachable nodes store hints for the replicas.
 
 use kvsim::base::bytes::Bytes;
-use kvsim::base::id::ClusterId;
+use kvsim::base::id::{ClusterId, RequestId};
 use kvsim::base::time::Duration;
 use kvsim::causal::clock::Clock;
 use kvsim::causal::context;
 use kvsim::causal::dot::Dot;
 use kvsim::node::fact::Fact;
-use kvsim::node::request::{Outcome, Rejection};
+use kvsim::node::request::{Outcome, Rejection, Request};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::Level;
 
@@ -55,6 +55,14 @@ fn written(outcome: Option<Outcome>) -> (Dot, Bytes) {
         }
         other => panic!("expected a write acknowledged only by stand-ins: {other:?}"),
     }
+}
+
+#[test]
+fn a_stand_in_recognises_a_retry() {
+    let (mut table, _, others) = alone();
+    let request = Request { id: Some(RequestId { client: 9, number: 1 }), ..put("key", "value") };
+    let [first, again] = [(); 2].map(|()| written(table.request(others[0], request.clone())).0);
+    assert_eq!((again, table.count(Fact::RequestRepeated)), (first, 1));
 }
 
 #[test]
