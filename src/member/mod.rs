@@ -16,4 +16,4 @@ pub mod rumour;
 pub mod view;
 
 #[cfg(test)]
-mod party;
+mod party_tests;

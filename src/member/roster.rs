@@ -134,7 +134,7 @@ impl IndexMut<PeerIndex> for Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::party::card;
+    use crate::member::party_tests::card;
 
     #[test]
     fn members_can_be_looked_up_by_id_and_by_index() {

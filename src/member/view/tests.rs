@@ -1,5 +1,5 @@
 use super::*;
-use crate::member::party::Party;
+use crate::member::party_tests::Party;
 
 #[test]
 fn the_invariants_detect_a_corrupt_view() {
