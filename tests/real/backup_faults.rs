@@ -85,10 +85,14 @@ fn the_tools_do_not_take_an_unreadable_entry_for_a_missing_one() {
     let backup = scratch.0.join("backup");
     back_up(&node, &backup);
     node.kill();
-    for entry in [folder::of_member(&backup, 1), node.data().join("lock")] {
+    for entry in [folder::of_member(&node.data(), 1), node.data().join("lock"), folder::of_member(&backup, 1)]
+    {
         let _absent = fs::remove_file(&entry);
         symlink(&entry, &entry).expect("the directory is writable");
         assert_fails(&verify(entry.parent().expect("a directory")), "symbolic links");
+        if entry.starts_with(node.data()) {
+            fs::remove_file(&entry).expect("the link exists");
+        }
     }
     fs::remove_dir_all(node.data()).expect("the directory exists");
     assert_fails(&restore(&node, &backup), "symbolic links");

@@ -34,13 +34,19 @@ pub fn of_members(data: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::from([data.to_path_buf()]);
     loop {
         let path = of_member(data, found.len());
-        match path.metadata() {
-            Ok(entry) if entry.is_dir() => found.push(path),
-            Err(error) if !is_absent(&error) => {
-                return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
-            }
-            _ => return Ok(found),
+        if !is_directory(&path)? {
+            return Ok(found);
         }
+        found.push(path);
+    }
+}
+
+/// Unlike [`Path::is_dir`], does not take an unreadable entry for a missing one.
+fn is_directory(path: &Path) -> io::Result<bool> {
+    match path.metadata() {
+        Ok(entry) => Ok(entry.is_dir()),
+        Err(error) if is_absent(&error) => Ok(false),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
     }
 }
 
@@ -51,8 +57,8 @@ pub fn count_members(data: &Path) -> io::Result<usize> {
         let name = entry?.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(MEMBER)?.parse::<u8>().ok());
         let number = usize::from(number.unwrap_or(0));
-        if number > count && of_member(data, number - 1).is_dir() {
-            count = number;
+        if number > 1 && is_directory(&of_member(data, number - 1))? {
+            count = count.max(number);
         }
     }
     Ok(count)
