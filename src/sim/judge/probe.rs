@@ -84,7 +84,8 @@ fn is_member(world: &World, node: usize) -> bool {
 /// Returns whether `node` should be a member, given the operator's orders so far.
 fn is_expected(world: &World, node: usize) -> bool {
     let host = &world.hosts()[node];
-    let ordered = world.last_order_for(node).and_then(|index| world.effects()[index].began);
+    let effect = world.last_order_for(node).map(|index| world.effects()[index]);
+    let ordered = effect.and_then(|effect| effect.ordered.or(effect.began));
     match world.is_wanted(node) {
         _ if world.scenario().has_open_membership() => is_member(world, node),
         // A node that has left cannot be admitted again until its disk is wiped. A latecomer may have left before the

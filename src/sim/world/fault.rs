@@ -278,6 +278,8 @@ impl Action {
 pub struct Effect {
     pub began: Option<Instant>,
     pub ended: Option<Instant>,
+    /// When the operator last delivered this fault's order.
+    pub ordered: Option<Instant>,
     pub effective: bool,
     /// Whether the fault was refused, usually because the judge found that it would destroy too much data.
     pub refused: bool,

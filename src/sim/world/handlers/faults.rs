@@ -92,7 +92,7 @@ impl World {
 
     /// Carries out the fault at `index` by delivering `orders` to a node.
     pub fn deliver_order(&mut self, index: usize, node: usize, orders: Orders) {
-        self.effects[index].effective = true;
+        (self.effects[index].effective, self.effects[index].ordered) = (true, Some(self.now));
         self.give_order(node, orders);
     }
 
