@@ -280,8 +280,11 @@ impl Rejection {
     /// Returns whether the sender of a forwarded request should try another replica. An overloaded replica has already
     /// tried to pass the request on, and further attempts would only add to the load.
     pub(super) fn is_of_one_coordinator(&self) -> bool {
-        use Rejection::{Damaged, DiskFull, Rebuilding, Stopping, Timeout, Unavailable};
-        matches!(self, Damaged | DiskFull | Rebuilding | Stopping | Timeout { .. } | Unavailable { .. })
+        use Rejection::{Damaged, DiskFull, Forming, Rebuilding, Stopping, Timeout, Unavailable};
+        matches!(
+            self,
+            Damaged | DiskFull | Forming | Rebuilding | Stopping | Timeout { .. } | Unavailable { .. }
+        )
     }
 
     /// Returns the rejection used when too few replicas can serve a request.
