@@ -1,6 +1,6 @@
 //! Plans the next layout: which nodes join, which members leave, and which member descriptions change.
 //!
-//! A live node that wants to join becomes a member. A node running at an existing member's address replaces that
+//! A live node that wants to join becomes a member. A node running at the address of a silent member replaces that
 //! member, which is presumed to have lost its disk. If a member's configuration changes, its description in the layout
 //! is updated to match. With `join = "manual"`, the layout changes only on an operator's orders, and each ordered
 //! change includes the updated descriptions.
@@ -211,22 +211,20 @@ pub fn next(
     for (card, _) in &known {
         let standing = view.standing(card.node);
         let is_outdated = standing.has_old_data && placement.member(card.node).is_none();
-        // A member that this loop has just replaced may still seem ready, and would then replace its successor.
-        if !is_ready(card.node) || is_outdated || leaves(card.node) || lost.contains(&card.node) {
+        if !is_ready(card.node) || is_outdated || leaves(card.node) {
             continue;
         }
         let is_ordered = orders.contains_key(&card.node);
         if let Some(member) = members.iter_mut().find(|member| member.node == card.node) {
             *member = updated(member, card, only_replaces.then_some(history));
-        } else if is_ordered || is_automatic && standing.join != Join::Manual {
+        } else if (is_ordered || is_automatic && standing.join != Join::Manual)
+            && !is_contested(card, placement, &known, usable)
+        {
             // The newcomer may be running at the address of a member that this node has not heard of yet.
             let is_welcome = standing.join != Join::Spare && !view.has_unheard() && fits(card, &members);
             let is_clear = tenants(card, placement, &known) <= 1;
-            let is_replaced =
-                |member: &Member| is_clear && member.node != me && has_address(member, card, &known);
-            match members.iter_mut().find(|member| is_replaced(member)) {
-                Some(member) if only_replaces && usable(member.node) => {}
-                Some(member) if !is_ordered && may_have_moved(card, member.node, view) => {}
+            match members.iter_mut().find(|member| is_clear && has_address(member, card, &known)) {
+                Some(_) if !is_ordered && may_have_moved(card, view) => {}
                 // The member's directory may yet come back.
                 Some(member) if !is_ordered && has_only_copy(member.node, placement) => {}
                 None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
@@ -239,9 +237,12 @@ pub fn next(
         }
     }
     members.order_by_key(|member| member.node);
-    let admits =
-        |new: &Card, old| orders.contains_key(&new.node) || is_automatic && may_succeed(new, old, view);
-    lost.extend(succeeded(&members, placement, &known, |new, old| is_ready(new.node) && admits(new, old)));
+    let admits = |new: &Card, old| {
+        orders.contains_key(&new.node)
+            || is_automatic && may_succeed(new, view) && !has_only_copy(old, placement)
+    };
+    let succeeds = |new: &Card, old| is_ready(new.node) && !usable(old) && admits(new, old);
+    lost.extend(succeeded(&members, placement, &known, succeeds));
     successor(placement, (n, members, lost), is_ordered && !is_resize, view)
 }
 
@@ -345,15 +346,28 @@ fn fits(card: &Card, members: &[Member]) -> bool {
 }
 
 /// Returns whether a node at a leaver's address proves, without an operator's order, that the leaver's disk is lost.
-fn may_succeed(card: &Card, leaver: NodeId, view: &ClusterView) -> bool {
+fn may_succeed(card: &Card, view: &ClusterView) -> bool {
     let standing = view.standing(card.node);
-    standing.join != Join::Manual && !standing.has_old_data && !may_have_moved(card, leaver, view)
+    standing.join != Join::Manual && !standing.has_old_data && !may_have_moved(card, view)
 }
 
-/// Returns whether a spare may have the address of `member` merely because addresses have been reassigned: either the
-/// spare has run before, or the member still responds and it is the spare that has just stopped.
-fn may_have_moved(card: &Card, member: NodeId, view: &ClusterView) -> bool {
-    view.standing(card.node).join == Join::Spare && (card.generation.count > 1 || view.usable(member))
+/// Returns whether `card` describes a spare that has run before. Such a spare may have a member's address merely
+/// because addresses have been reassigned.
+fn may_have_moved(card: &Card, view: &ClusterView) -> bool {
+    view.standing(card.node).join == Join::Spare && card.generation.count > 1
+}
+
+/// Returns whether a member or leaver that is not yet suspected has the same address as the newcomer in `card`. One of
+/// the two has just stopped. It may be the newcomer, so the newcomer has to wait until the other node is suspected.
+fn is_contested(
+    card: &Card,
+    placement: &Placement,
+    known: &[(&Card, bool)],
+    usable: impl Fn(NodeId) -> bool,
+) -> bool {
+    let mut others =
+        known.iter().filter(|(other, _)| other.address == card.address && other.node != card.node);
+    others.any(|(other, _)| placement.member(other.node).is_some() && usable(other.node))
 }
 
 /// Counts the nodes with data that were last seen at the address in `card`. If there are several, only an operator
@@ -642,6 +656,32 @@ mod tests {
         let history = History::from(first).followed_by(second).expect("there is room");
         let placement = Placement::during(&history, None).expect("a placement");
         assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &placement)), [true, false]);
+    }
+
+    #[test]
+    fn a_leaver_with_the_only_copy_is_not_given_up_for_a_new_node_at_its_address() {
+        let is_given_up = |hosts: [&str; 2]| {
+            let site = |host: &str| Site { host: Some(host.into()), ..card(1).site };
+            let members = [(1, hosts[0]), (2, hosts[1])]
+                .map(|(node, host)| Member::new(NodeId(node), site(host), 1, 1));
+            let first = Layout::new(1, 1, members.clone().into()).expect("a valid layout");
+            let second = first.next(1, members[..1].into(), Vec::new()).expect("a valid layout");
+            let mut bench = Bench::new(2);
+            while bench.view.usable(NodeId(2)) {
+                bench.pass(bench.shared.config.gossip_every);
+                bench.view.beat(bench.now.mono);
+            }
+            let mut news =
+                gossip(3, 1, Standing { whole: second.id(), join: Join::Auto, ..Standing::default() });
+            news.sender.card.address = card(2).address;
+            bench.view.merge(NodeId(3), &news, bench.now.mono);
+            let history = History::from(first).followed_by(second).expect("there is room");
+            let placement = Placement::during(&history, None).expect("a placement");
+            let next =
+                next(NodeId(1), &placement, &Orders::default(), Role::Leads, &bench.view, &|_, _| false);
+            next.and_then(Result::ok).is_some_and(|layout| layout.is_lost(NodeId(2)))
+        };
+        assert_eq!([["a", "a"], ["a", "b"]].map(is_given_up), [false, true]);
     }
 
     #[test]

@@ -279,7 +279,7 @@ fn a_member_that_reports_a_transfer_after_fetching_its_new_slots_is_incomplete()
 }
 
 #[test]
-fn a_new_node_replaces_a_member_that_is_not_yet_suspected_whatever_their_ids() {
+fn a_new_node_replaces_a_member_only_once_it_is_suspected_whatever_their_ids() {
     for (old, new) in [(2, 3), (3, 2)] {
         let mut bench = Bench::new(1);
         let mut cluster = founder(&mut bench, 1);
@@ -287,10 +287,16 @@ fn a_new_node_replaces_a_member_that_is_not_yet_suspected_whatever_their_ids() {
         let history = History::from(Layout::new(1, 3, members.into()).expect("a valid layout"));
         adopt(&mut cluster, &mut bench, &history);
         meet(&mut cluster, &mut bench, old, history.id());
-        hear(&mut cluster, &mut bench, Card { address: card(old).address, ..card(new) }, 1, history.id());
-        let placement = cluster.placement().expect("the node is a member");
-        let next =
-            plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, cluster.view(), &|_, _| false);
+        let next = (1..100).find_map(|heartbeat| {
+            let successor = Card { address: card(old).address, ..card(new) };
+            hear(&mut cluster, &mut bench, successor, heartbeat, history.id());
+            bench.pass(bench.shared.config.gossip_every);
+            cluster.view.beat(bench.now.mono);
+            let (placement, view) = (cluster.placement().expect("the node is a member"), cluster.view());
+            let next = plan::next(NodeId(1), placement, &Orders::default(), Role::Leads, view, &|_, _| false);
+            assert_eq!(next.is_none(), view.usable(NodeId(old)));
+            next
+        });
         let next = next.expect("a replacement is due").expect("a valid layout");
         assert!(next.nodes().eq([1, new].map(NodeId)) && next.lost() == [NodeId(old)], "{next:?}");
     }

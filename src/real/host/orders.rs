@@ -265,6 +265,11 @@ const BUSY: &str =
 fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
     let member = status.members.iter().find(|member| member.node == node);
     let is_awaited = member.is_some_and(|member| member.is_awaited);
+    let rival = status.members.iter().find(|other| {
+        let has_data = other.slots.is_some() || other.is_awaited;
+        let has_address = member.is_some_and(|member| member.address == other.address);
+        other.node != node && has_data && has_address && look.is_usable(other.node)
+    });
     match order {
         _ if look.placement().is_some_and(|placement| placement.history().room() == 0) => BUSY.into(),
         Order::ForceLeave if is_awaited => {
@@ -282,6 +287,11 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
         Order::Join if !is_awaited && member.is_some_and(|member| member.standing.has_old_data) => format!(
             "ERR {node} still has data from before its removal, which could resurrect deleted keys: stop it, \
              empty its data directory, and start it again"
+        ),
+        Order::Join if let Some(rival) = rival => format!(
+            "ERR {node} has the address of {}, which still counts as up: try again in a few seconds, or correct \
+             `advertise` if both are running",
+            rival.node
         ),
         Order::Join if member.is_some_and(|member| member.standing.whole.version != status.layout) => {
             format!("ERR {node} has not confirmed the newest layout yet: try again in a few seconds")

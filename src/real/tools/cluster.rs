@@ -276,8 +276,9 @@ fn lost_majority(reply: &Value) -> Option<String> {
 fn successors(members: &[Value]) -> String {
     let newcomers = members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null());
     let advice = newcomers.filter_map(|new| {
+        let counts = |old: &Value| !old["slots"].is_null() || old["awaited"] == true && old["only_copy"] == true;
         let mut tenants =
-            members.iter().filter(|old| old["address"] == new["address"] && !old["slots"].is_null());
+            members.iter().filter(|old| old["address"] == new["address"] && old["node"] != new["node"] && counts(old));
         let (tenant, has_old_data) = (tenants.next()?, new["old_data"] == true);
         let (old, new) = (text(&tenant["node"]), text(&new["node"]));
         if has_old_data {
@@ -631,12 +632,14 @@ mod tests {
 
     #[test]
     fn the_status_warns_before_it_suggests_replacing_the_only_copy() {
-        let warns = |is_only: bool| {
-            let old =
-                serde_json::json!({ "address": "a", "state": "down", "slots": 9, "only_copy": is_only });
+        let warns = |(is_only, slots): (bool, Option<u32>)| {
+            let old = serde_json::json!({
+                "node": "n1", "address": "a", "state": "down",
+                "slots": slots, "awaited": slots.is_none(), "only_copy": is_only,
+            });
             successors(&[old, serde_json::json!({ "address": "a", "state": "up" })]).contains("abandon")
         };
-        assert_eq!([true, false].map(warns), [true, false]);
+        assert_eq!([(true, Some(9)), (true, None), (false, Some(9))].map(warns), [true, true, false]);
     }
 
     #[test]
