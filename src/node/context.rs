@@ -386,6 +386,16 @@ impl<'a> Context<'a> {
         usual.max(self.queueing().min(prompt(timeout))).max(self.responses.least_patience(remote, timeout))
     }
 
+    /// Records that a request that began at `started` has timed out before its client got a reply.
+    pub fn note_timeout(&mut self, started: Instant) {
+        self.clients.note_timeout();
+        let (now, timeout) = (self.now.mono, self.config.consistency.timeout);
+        // Neither a suspension nor a client's own short timeout is a sign of congestion.
+        if self.timers.suspension(now, self.waited).is_none() && now.since(started) >= timeout.divided(2) {
+            self.responses.congestion.note_timeout(now, self.waited, timeout);
+        }
+    }
+
     /// Returns how long a request may take merely because the nodes are busy.
     fn queueing(&self) -> Duration {
         self.waited.saturating_mul(QUEUES)

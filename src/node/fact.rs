@@ -220,6 +220,8 @@ facts! {
     ClockFull = "clock_full",
     /// A request was rejected because the node was already coordinating the maximum number of requests.
     OperationsFull = "operations_full",
+    /// A client's request was rejected because other requests had timed out in the node's input queue.
+    RequestShed = "request_shed",
     /// A request was rejected because too many replies to its sender were already waiting for the disk.
     BacklogFull = "backlog_full",
     /// A request was rejected because too few of the key's replicas were reachable.

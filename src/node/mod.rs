@@ -23,6 +23,7 @@ pub mod cleanup;
 pub mod clocks;
 pub mod cluster;
 pub mod config;
+pub mod congestion;
 pub mod consistency;
 pub mod context;
 pub mod coordinate;

@@ -24,6 +24,7 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::member::view::ClusterView;
 use crate::node::config::Config;
+use crate::node::congestion::Congestion;
 use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
 use crate::node::resends::Resends;
@@ -68,6 +69,7 @@ pub struct Responses {
     pub writes: Pace,
     pub resends: Resends,
     pub idle: IdleLinks,
+    pub congestion: Congestion,
     /// When each node last responded to a request.
     last: SortedMap<NodeId, Instant>,
     silent: SortedMap<NodeId, Silence>,
@@ -102,6 +104,7 @@ impl Default for Responses {
             writes: Pace::default(),
             resends: Resends::default(),
             idle: IdleLinks::default(),
+            congestion: Congestion::default(),
             last: SortedMap::new(),
             silent: SortedMap::new(),
             probes: SortedMap::new(),

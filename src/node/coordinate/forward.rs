@@ -302,7 +302,7 @@ impl Forwards {
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ForwardExpired);
-        ctx.clients.note_timeout();
+        ctx.note_timeout(forward.started);
         ctx.responses.writes.note_timeout(forward.to, forward.started, ctx.now.mono);
         ctx.end_wait(op, forward.late);
         answer(forward.asker, forward.unknown(), ctx);

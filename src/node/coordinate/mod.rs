@@ -115,9 +115,8 @@ impl Coordinator {
         let consistency = request.options.resolve(&ctx.config.consistency);
         self.make_room(replica, ctx);
         self.admit(&request, &consistency, ctx)?;
-        if way.hops == 0 && is_stale(&request, &consistency, ctx) {
-            ctx.fact(Fact::StaleRequest);
-            return Err(Rejection::Resumed);
+        if way.hops == 0 {
+            admit_from_client(&request, &consistency, ctx)?;
         }
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let slot = slot_of(&request.key);
@@ -356,6 +355,23 @@ impl Coordinator {
         self.registers.invariants()?;
         self.writes.invariants()
     }
+}
+
+/// Rejects a request from this node's own client if the request may be very old, or if the node is congested.
+fn admit_from_client(
+    request: &Request,
+    consistency: &Consistency,
+    ctx: &mut Context,
+) -> Result<(), Rejection> {
+    if is_stale(request, consistency, ctx) {
+        ctx.fact(Fact::StaleRequest);
+        return Err(Rejection::Resumed);
+    }
+    if ctx.responses.congestion.sheds(ctx.now.mono, ctx.waited, ctx.config.consistency.timeout) {
+        ctx.fact(Fact::RequestShed);
+        return Err(Rejection::Overloaded);
+    }
+    Ok(())
 }
 
 /// Returns whether a client's write has an ID and may have waited through a suspension of this node. The client has

@@ -376,7 +376,7 @@ impl Reads {
         }
         if !read.replied {
             ctx.end_wait(op, read.late);
-            ctx.clients.note_timeout();
+            ctx.note_timeout(read.started);
             answer(read.asker, read.failed(), ctx);
         }
         repair_replicas(&read, replica, ctx);

@@ -531,7 +531,7 @@ impl Registers {
     /// Times out a request.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(task) = self.tasks.remove(&op) else { return };
-        ctx.clients.note_timeout();
+        ctx.note_timeout(task.started);
         let key = &task.request.key;
         let Some(round) = self.rounds.get_mut(key) else {
             // No round could start, because a majority is undefined until the cluster has a layout.

@@ -595,7 +595,7 @@ impl Writes {
         ctx.fact(Fact::WriteExpired);
         self.groups.end(op, &write.key, &mut self.questions, ctx);
         if !write.replied {
-            ctx.clients.note_timeout();
+            ctx.note_timeout(write.started);
             let outcome = write.unknown(ctx.identity.cluster);
             reply(op, &mut write, outcome, ctx);
         }
