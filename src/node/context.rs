@@ -390,8 +390,8 @@ impl<'a> Context<'a> {
     pub fn note_timeout(&mut self, started: Instant) {
         self.clients.note_timeout();
         let (now, timeout) = (self.now.mono, self.config.consistency.timeout);
-        // Neither a suspension nor a client's own short timeout is a sign of congestion.
-        if self.timers.suspension(now, self.waited).is_none() && now.since(started) >= timeout.divided(2) {
+        // A client's own short timeout is no sign of congestion.
+        if now.since(started) >= timeout.divided(2) {
             self.responses.congestion.note_timeout(now, self.waited, timeout);
         }
     }
