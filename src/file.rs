@@ -37,8 +37,12 @@ impl Problem {
     /// Formats the error like a compiler diagnostic, with the file name, the position, a caret and the allowed values.
     /// The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
+        let (message, text) = match self.bare_password(text) {
+            Some((before, rest)) => ("invalid type: string", before.to_string() + &starred(rest)),
+            None => (&*self.message, text.to_string()),
+        };
         let text = &*text.split_inclusive('\n').map(masked).collect::<String>();
-        let title = Level::ERROR.primary_title(&*self.message);
+        let title = Level::ERROR.primary_title(message);
         let allowed = self.allowed.as_ref().map(|allowed| format!("allowed: {allowed}"));
         let report: Group = match &self.span {
             Some(span) => {
@@ -51,6 +55,14 @@ impl Problem {
             }
         };
         Renderer::plain().render(&[report])
+    }
+
+    /// Splits `text` at the error if a string stands in place of a user's table. That string is probably a password.
+    fn bare_password<'a>(&self, text: &'a str) -> Option<(&'a str, &'a str)> {
+        let (before, rest) = text.split_at_checked(self.span.as_ref()?.start)?;
+        let is_string = self.message.starts_with("invalid type: string");
+        (is_string && self.allowed.as_deref() == Some("a table") && before.contains("users"))
+            .then_some((before, rest))
     }
 }
 
@@ -67,8 +79,12 @@ fn masked(line: &str) -> String {
         Some(line.len() - line[end..].trim_start_matches(['=', ':', ' ', '\t']).len())
     });
     let (shown, hidden) = line.split_at(value.unwrap_or(line.len()));
-    let hide = |byte: u8| if byte.is_ascii_whitespace() { char::from(byte) } else { '*' };
-    shown.chars().chain(hidden.bytes().map(hide)).collect()
+    shown.to_string() + &starred(hidden)
+}
+
+/// Replaces each byte of `text` with an asterisk, except for white space.
+fn starred(text: &str) -> String {
+    text.bytes().map(|byte| if byte.is_ascii_whitespace() { char::from(byte) } else { '*' }).collect()
 }
 
 /// Parses `text`, the contents of a TOML file.

@@ -171,6 +171,15 @@ mod tests {
     }
 
     #[test]
+    fn a_password_in_place_of_a_user_table_is_not_shown() {
+        for more in ["users.x = 'hünter'", "[users]\nx = 'hünter'", "users = { x = 'hünter', y = 'hünter' }"]
+        {
+            let shown = config(more).expect_err(more).render("node.toml", &format!("{MINIMAL}{more}"));
+            assert!(shown.contains("allowed: a table") && !shown.contains("nter"), "{shown}");
+        }
+    }
+
+    #[test]
     fn a_secret_can_be_set_inline_or_read_from_a_file() {
         let [one, two] = [0, 1].map(|_| Secret::random().expect("random numbers are available"));
         let path = env::temp_dir().join(format!("kvnode-secret-{}", std::process::id()));
