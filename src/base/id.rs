@@ -132,6 +132,21 @@ pub struct Slot(pub u16);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct OpId(pub u64);
 
+impl OpId {
+    /// The bit that marks an alias. Operation numbers never reach it.
+    const ALIAS: u64 = 1 << 63;
+
+    /// Returns a second number for the same operation, so that the replies to two of its requests can be told apart.
+    pub fn alias(self) -> OpId {
+        OpId(self.0 | OpId::ALIAS)
+    }
+
+    /// Returns the operation for which this number, or its [alias](OpId::alias), stands.
+    pub fn original(self) -> OpId {
+        OpId(self.0 & !OpId::ALIAS)
+    }
+}
+
 /// A driver's tag for a client request. The tag is echoed in the reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientTag(pub u64);

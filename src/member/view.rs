@@ -246,6 +246,13 @@ impl ClusterView {
         self.down.contains(&node)
     }
 
+    /// Returns whether this node has suspected `node` for so long that a second observer would have accused it by now.
+    /// There is no such observer if only this node has heard of `node`.
+    pub fn is_long_silent(&self, node: NodeId) -> bool {
+        let limit = Health::WORST.stretch(self.patience());
+        self.members.get(node).is_some_and(|it| it.suspected && self.last_beat.since(it.advanced) > limit)
+    }
+
     /// Returns whether this node watches `node`. Watching is mutual if both nodes have the same view.
     pub fn watches(&self, node: NodeId) -> bool {
         self.watched.binary_search(&node).is_ok()

@@ -4,6 +4,9 @@
 //! requests time out in its own queue would therefore stay overloaded long after the cause has gone. Neither a long
 //! queue nor a burst of timeouts is a reason to reject requests, because a bulk load causes both and slows down by
 //! itself.
+//!
+//! Rejections end the timeouts long before the hints are gone, so the node cannot tell when it may stop. It tries, and
+//! after each relapse it waits twice as long before the next try.
 
 use crate::base::time::{Duration, Instant};
 
@@ -13,6 +16,8 @@ const LONG: u64 = 4;
 const PERSISTS: u64 = 3;
 /// The number of request timeouts for which a congested node keeps its queue short.
 const TIMEOUTS: u64 = 5;
+/// How often relapses can double that number.
+const DOUBLED_MAX: u32 = 4;
 /// The number of waits in a congested node's queue that must fit into the request timeout. A forwarded write and its
 /// replies pass through up to eight queues, and the rest is a margin.
 const WAITS: u64 = 16;
@@ -21,8 +26,10 @@ const WAITS: u64 = 16;
 pub struct Congestion {
     /// The times of the first and the last timeout in the latest series. A gap of one request timeout ends a series.
     series: Option<(Instant, Instant)>,
-    /// The time until which this node keeps its queue short.
-    until: Instant,
+    /// The time until which this node keeps its queue short, or `None` if it has never been congested.
+    until: Option<Instant>,
+    /// The number of times that the congestion has returned soon after the rejections had ended.
+    relapses: u32,
 }
 
 impl Congestion {
@@ -34,14 +41,25 @@ impl Congestion {
         let first =
             self.series.filter(|&(_, last)| now.since(last) < timeout).map_or(now, |(first, _)| first);
         self.series = Some((first, now));
-        if now.since(first) >= timeout.saturating_mul(PERSISTS) {
-            self.until = now + timeout.saturating_mul(TIMEOUTS);
-        }
+        self.relapses = match self.until {
+            Some(until) if now < until => self.relapses,
+            Some(until) if now < until + self.duration(timeout) => (self.relapses + 1).min(DOUBLED_MAX),
+            _ if now.since(first) >= timeout.saturating_mul(PERSISTS) => 0,
+            _ => return,
+        };
+        self.until = Some(now + self.duration(timeout));
+    }
+
+    fn duration(&self, timeout: Duration) -> Duration {
+        timeout.saturating_mul(TIMEOUTS << self.relapses)
     }
 
     /// Returns whether to reject a client's request that has `waited` in the queue.
-    pub fn sheds(&self, now: Instant, waited: Duration, timeout: Duration) -> bool {
-        now < self.until && waited > timeout.divided(WAITS)
+    pub fn sheds(&mut self, now: Instant, waited: Duration, timeout: Duration) -> bool {
+        let is_drained = waited <= timeout.divided(WAITS);
+        // A queue that drains between two timeouts has only been held up, for example by a pause.
+        self.series.take_if(|_| is_drained);
+        !is_drained && self.until.is_some_and(|until| now < until)
     }
 }
 
@@ -86,6 +104,33 @@ mod tests {
     #[test]
     fn rejections_end_five_timeouts_after_the_last_one() {
         assert_eq!([17_999, 18_000].map(|now| sheds(&series(500), (now, 200))), [true, false]);
+    }
+
+    #[test]
+    fn each_relapse_doubles_the_time_for_which_requests_are_rejected() {
+        let after = |relapses: &[u64], now| {
+            let timeouts = series(500).into_iter().chain(relapses.iter().map(|&now| (now, 500)));
+            sheds(&timeouts.collect::<alloc::vec::Vec<_>>(), (now, 200))
+        };
+        assert_eq!([24_999, 25_000].map(|now| after(&[17_000], now)), [true, false], "not a relapse yet");
+        assert_eq!([33_999, 34_000].map(|now| after(&[18_000], now)), [true, false]);
+        assert_eq!([25_999, 26_000].map(|relapse| after(&[relapse], 27_000)), [true, false]);
+        let relapses = [18_000, 34_000, 66_000, 130_000, 258_000];
+        assert_eq!([385_999, 386_000].map(|now| after(&relapses, now)), [true, false]);
+    }
+
+    #[test]
+    fn a_queue_that_drains_ends_a_series_of_timeouts() {
+        let is_congested = |between: u64| {
+            let mut congestion = Congestion::default();
+            series(500).into_iter().any(|(now, waited)| {
+                let (now, waited) = (Instant(Duration::from_millis(now).0), Duration::from_millis(waited));
+                congestion.sheds(now, Duration::from_millis(between), TIMEOUT);
+                congestion.note_timeout(now, waited, TIMEOUT);
+                congestion.sheds(now, waited, TIMEOUT)
+            })
+        };
+        assert_eq!([100, 101].map(is_congested), [false, true]);
     }
 
     #[test]

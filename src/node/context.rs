@@ -283,7 +283,7 @@ impl<'a> Context<'a> {
 
     /// Sends a request again in case it was lost, unless it [may still be queued](crate::node::resends).
     pub fn resend(&mut self, to: NodeId, request: Message) {
-        let (op, now) = (request.op().unwrap_or(NO_REPLY), self.now.mono);
+        let (op, now) = (request.op().map_or(NO_REPLY, OpId::original), self.now.mono);
         if to != self.me() && !self.can_ping(to) {
             self.responses.resends.unlimited = Some(op);
         }
@@ -389,6 +389,11 @@ impl<'a> Context<'a> {
     /// Records that a request that began at `started` has timed out before its client got a reply.
     pub fn note_timeout(&mut self, started: Instant) {
         self.clients.note_timeout();
+        self.note_delay(started);
+    }
+
+    /// Records that a request that began at `started` has timed out or is left with only the rest of its timeout.
+    pub fn note_delay(&mut self, started: Instant) {
         let (now, timeout) = (self.now.mono, self.config.consistency.timeout);
         // A client's own short timeout is no sign of congestion.
         if now.since(started) >= timeout.divided(2) {

@@ -6,6 +6,8 @@
 //!   strong key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must
 //!   not appear under a strong key. The node therefore drops keys stored in the wrong form (*misfits*), as well as any
 //!   key whose clock would overflow if it had to list the actors below its floor.
+//! - A former member's data is stale, because the members may since have deleted and swept its keys. If the node is a
+//!   member of the other cluster, it would spread that data there, so it drops all its keys and keeps only its hints.
 
 use alloc::vec::Vec;
 
@@ -24,22 +26,30 @@ use crate::storage::{OnDamage, ReadError};
 /// The keys and hints that have to be renumbered or dropped.
 pub struct Due {
     keys: Vec<Bytes>,
+    /// Whether all the keys are dropped.
+    drops_data: bool,
     hints: Vec<(NodeId, Bytes)>,
 }
 
 /// Finds the readable keys and hints that have to be prepared for a cluster with the given strong prefixes.
-pub fn survey(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<Due, ReadError> {
+pub fn survey(
+    strong: &StrongPrefixes,
+    drops_data: bool,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Result<Due, ReadError> {
     let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
     replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |engine_key, value| {
         if let Some((_, key)) = keyspace::parse_data_key(engine_key)
-            && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
+            && keyspace::decode_value::<SiblingsRef>(value)
+                .is_ok_and(|held| drops_data || is_due(key, &held, strong))
         {
             keys.push(Bytes::new(key));
         }
         true
     })?;
     let hints = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong))?;
-    Ok(Due { keys, hints })
+    Ok(Due { keys, drops_data, hints })
 }
 
 /// Prepares the keys and hints, then syncs the result. After an error, the node can try again, but some keys may
@@ -51,7 +61,7 @@ pub fn prepare(
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    prepare_keys(&due.keys, strong, replica, ctx)?;
+    prepare_keys(&due, strong, replica, ctx)?;
     prepare_hints(due.hints, strong, hints, replica, ctx)?;
     promises::forget_swept_series(&mut replica.store, ctx.disk)?;
     replica.completeness.leave_cluster(&mut replica.store, ctx.disk)?;
@@ -59,20 +69,20 @@ pub fn prepare(
 }
 
 fn prepare_keys(
-    keys: &[Bytes],
+    due: &Due,
     strong: &StrongPrefixes,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    for key in keys {
+    for key in &due.keys {
         let held = replica.store.load(key, ctx.disk)?;
-        if let Some(next) = prepared(key, &held, strong) {
+        if let Some(next) = prepared(key, &held, strong).filter(|_| !due.drops_data) {
             replica.store.save(key, Previous::of(&held), &next, ctx.disk)?;
             ctx.fact(Fact::KeyRenumbered);
         } else {
             promises::remove(key, true, &mut replica.store, ctx.disk)?;
             replica.numbering.has_dropped();
-            ctx.fact(Fact::MisfitDropped);
+            ctx.fact(if due.drops_data { Fact::SurplusRemoved } else { Fact::MisfitDropped });
         }
     }
     Ok(())

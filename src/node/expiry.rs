@@ -24,7 +24,7 @@ use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
-use crate::node::expiry::backlog::ExpiryBacklog;
+use crate::node::expiry::backlog::{ExpiryBacklog, answers_reads};
 use crate::node::expiry::steady_clock::SteadyClock;
 use crate::node::fact::Fact;
 use crate::node::replica::store::{rounded_expiry, weight};
@@ -90,7 +90,8 @@ impl ExpiredKeys {
     /// Examines the next batch of index entries and returns read requests for the keys that this node should delete.
     /// The outcomes of these reads must be passed to [`ExpiredKeys::on_outcome`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
-        if self.is_clock_ahead(ctx) {
+        // No sweep would remove the tombstones of a node that is not sure of its series.
+        if self.is_clock_ahead(ctx) || !replica.numbering.is_current() {
             return Vec::new();
         }
         let room = self.window(ctx).saturating_sub(self.open.len());
@@ -219,7 +220,7 @@ impl ExpiredKeys {
             self.advanced = ctx.now.mono;
         }
         match outcome {
-            _ if self.is_clock_ahead(ctx) => None,
+            _ if self.is_clock_ahead(ctx) || !replica.numbering.is_current() => None,
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
@@ -331,10 +332,10 @@ fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool 
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }
 
-/// Returns an unresponsive replica that may be the only one to know that the key's lifetime was extended.
+/// Returns a replica that answers no reads, but may be the only one to know that the key's lifetime was extended.
 fn absent_replica(key: &Bytes, ctx: &Context) -> Option<NodeId> {
     let replicas = ctx.placement.filter(|_| !ctx.is_strong(key))?.replicas(slot_of(key));
-    replicas.iter().copied().find(|&node| !ctx.responds(node))
+    replicas.iter().copied().find(|&node| !answers_reads(node, ctx))
 }
 
 /// Returns the expiry time up to which keys no longer wait for all their replicas.
@@ -352,9 +353,16 @@ mod tests {
     use crate::node::request::{Found, Sources};
     use crate::node::testing::{Bench, written};
 
+    /// Creates a single-node cluster whose node is sure of its series.
+    fn sole_node() -> Bench {
+        let mut bench = Bench::new(1);
+        bench.act(|replica, ctx| replica.numbering.look_around(ctx));
+        bench
+    }
+
     /// Creates a single-node cluster and stores a value that expires immediately.
     fn expiring() -> (Bench, Found) {
-        let (mut bench, mut siblings) = (Bench::new(1), written("value"));
+        let (mut bench, mut siblings) = (sole_node(), written("value"));
         let (dot, until) = (siblings.versions()[0].dot, Some(bench.now.wall));
         siblings.expire_at(dot, until);
         assert!(bench.act(|replica, ctx| replica.merge(&"key".into(), &siblings, ctx)).is_ok());
@@ -401,7 +409,7 @@ mod tests {
     /// The writes alternately remove and set the lifetime, as `SET` and `EXPIRE` do.
     #[test]
     fn a_key_that_keeps_getting_a_new_lifetime_has_few_index_entries_and_still_expires() {
-        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let (mut bench, mut expiry) = (sole_node(), ExpiredKeys::default());
         let (mut siblings, lifetime) = (written("value"), TURN);
         let actor = siblings.versions()[0].dot.actor;
         for number in 0..1_000 {
@@ -428,7 +436,7 @@ mod tests {
 
     #[test]
     fn a_key_that_arrives_long_after_its_expiry_is_still_read() {
-        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let (mut bench, mut expiry) = (sole_node(), ExpiredKeys::default());
         let mut siblings = written("value");
         siblings.expire_at(siblings.versions()[0].dot, Some(bench.now.wall));
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
@@ -439,7 +447,7 @@ mod tests {
 
     #[test]
     fn a_pass_works_in_batches_and_waits_while_too_many_deletes_are_open() {
-        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let (mut bench, mut expiry) = (sole_node(), ExpiredKeys::default());
         let limits = &mut bench.shared.config.limits;
         (limits.expiries_examined, limits.expired_deleted) = (2, 3);
         let mut siblings = written("value");
@@ -461,7 +469,7 @@ mod tests {
     #[test]
     fn a_pass_keeps_its_pace_only_while_its_reads_delete_strong_keys() {
         let [deleting, failing] = [found(&[]), None].map(|outcome| {
-            let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+            let (mut bench, mut expiry) = (sole_node(), ExpiredKeys::default());
             bench.shared.config.limits.expired_deleted = 1;
             let mut siblings = written("value");
             siblings.expire_at(siblings.versions()[0].dot, Some(bench.now.wall));

@@ -262,6 +262,8 @@ facts! {
     StandInRefused = "stand_in_refused",
     /// No stand-in was available for an unresponsive replica, so the write's coordinator kept the hint itself.
     StandInMissing = "stand_in_missing",
+    /// No other stand-in was left for a replica that a write needed, so one moved over from a replica that it did not.
+    StandInMoved = "stand_in_moved",
     /// A node shut down while coordinating requests.
     RequestsAbandoned = "requests_abandoned",
     /// A replica's fingerprint did not match the full copy already received, so the coordinator requested that

@@ -175,13 +175,13 @@ impl Hints {
         }
     }
 
-    /// Merges this node's hints for a key into its own data before a read. A stand-in can become a replica of the key
-    /// while the hints' targets are still down, and readers do not ask a replica for its hints.
+    /// Merges this node's hints for a key into its own data before a request. A stand-in can become a replica of the
+    /// key before it has delivered its hints, and no coordinator asks a replica for its hints.
     pub fn absorb(&self, key: &Bytes, replica: &mut Replica, ctx: &mut Context) {
-        if self.index.len() > 0
+        if self.index.lasts(key)
             && ctx.is_replica(key)
             && let Some(kept) = self.kept_of(key, replica, ctx)
-            && let Err(error) = replica.merge(key, &kept, ctx)
+            && let Err(error) = replica.merge_hints(key, &kept, ctx)
         {
             note_error(error, ctx);
         }

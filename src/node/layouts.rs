@@ -155,8 +155,10 @@ fn prepare_to_yield(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<bool, DiskError> {
+    let me = shared.identity.node;
+    let drops_data = cluster.has_stale_data(me) && history.nodes().contains(&me);
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    if !ctx.disk.responds() || at.dissolve(&history.newest().strong, ctx).is_err() {
+    if !ctx.disk.responds() || at.dissolve(&history.newest().strong, drops_data, ctx).is_err() {
         return Ok(false);
     }
     if shared.identity.loss().is_some() {

@@ -96,6 +96,12 @@ impl Mechanisms {
     fn dispatch(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
         let from = sender.node;
+        // Merging hints takes space, and a replica that has too little refuses the write anyway.
+        let is_refused =
+            matches!(&message, Message::Store { siblings, .. } if replica.store.admit(siblings).is_err());
+        if let Some(key) = message.requested_key().filter(|_| !is_refused) {
+            hints.absorb(key, replica, ctx);
+        }
         match message {
             Message::Forward(forwarding) => coordinator.on_forward(sender, *forwarding, None, replica, ctx),
             Message::ForwardUntil(forwarding, deadline) => {
@@ -123,7 +129,6 @@ impl Mechanisms {
                 hints.on_fetch(from, op, &key, replica, ctx);
             }
             Message::Fetch { op, key, digest } => {
-                hints.absorb(&key, replica, ctx);
                 replica.on_fetch(from, op, &key, digest, ctx);
             }
             Message::Fetched { op, held } => coordinator.on_fetched(op, from, held, replica, ctx),
@@ -245,9 +250,7 @@ impl Mechanisms {
     /// Coordinates a client's request.
     pub fn begin(&mut self, asker: Asker, request: Request, ctx: &mut Context) {
         ctx.meter.slots.note(&request.key);
-        if !request.command.is_write() {
-            self.hints.absorb(&request.key, &mut self.replica, ctx);
-        }
+        self.hints.absorb(&request.key, &mut self.replica, ctx);
         let zone = ctx.zone().clone();
         self.coordinator.begin(asker, Way::default(), &zone, request, &mut self.replica, ctx);
     }
@@ -281,7 +284,12 @@ impl Mechanisms {
 
     /// Prepares to join another cluster, which has the given strong prefixes. In-flight requests are aborted, because
     /// the data they hold has not been prepared for that cluster.
-    pub fn dissolve(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
+    pub fn dissolve(
+        &mut self,
+        strong: &StrongPrefixes,
+        drops_data: bool,
+        ctx: &mut Context,
+    ) -> Result<(), StoreError> {
         self.replica.store.ingestion.discard();
         if self.replica.store.ingestion.is_pending() {
             // The batch that is being written would arrive unprepared.
@@ -293,7 +301,8 @@ impl Mechanisms {
         let mut must_wait = |replica: &Replica, ctx: &mut Context| {
             replica.store.engine.may_pass(ctx.disk) && errors.note(ctx.now.mono, gap) < patience
         };
-        let due = (!must_wait(&self.replica, ctx)).then(|| dissolve::survey(strong, &mut self.replica, ctx));
+        let due = (!must_wait(&self.replica, ctx))
+            .then(|| dissolve::survey(strong, drops_data, &mut self.replica, ctx));
         let Some(Ok(due)) = due.filter(|_| !must_wait(&self.replica, ctx)) else {
             self.coordinator.suspended_until =
                 self.coordinator.suspended_until.max(Some(ctx.now.mono + patience));
@@ -432,7 +441,7 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
     // A pong says nothing about its sender's disk, so it does not end a silence.
     let answered = message.op().filter(|_| message.is_response() || matches!(message, Message::Pong(_)));
     // A higher number comes from an earlier run of this node.
-    if let Some(op) = answered.filter(|&op| op < ctx.ops.peek()) {
+    if let Some(op) = answered.map(OpId::original).filter(|&op| op < ctx.ops.peek()) {
         ctx.responses.resends.note_answer(sender.node, op, ctx.ops.peek(), ctx.now.mono);
     }
     if let Message::Pong(op) = *message {

@@ -190,6 +190,14 @@ impl Message {
         }
     }
 
+    /// Returns the key that the message reads or writes for a waiting sender. Repairs have no such sender.
+    pub fn requested_key(&self) -> Option<&Bytes> {
+        match self {
+            Message::Store { op, key, .. } | Message::Fetch { op, key, .. } if *op != NO_REPLY => Some(key),
+            _ => self.forwarding().map(|forwarding| &forwarding.request.key),
+        }
+    }
+
     /// Returns the request that the message asks its recipient to coordinate, if any.
     pub fn forwarding(&self) -> Option<&Forwarding> {
         match self {

@@ -55,6 +55,7 @@ pub mod replica;
 pub mod request;
 pub mod resends;
 pub mod responses;
+pub mod restoring;
 pub mod setting;
 pub mod status;
 pub mod timer;

@@ -164,6 +164,12 @@ impl Pace {
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
+    /// Returns the latest response time of `node`, or zero if it has not responded recently.
+    pub fn latest(&self, node: NodeId, now: Instant) -> Duration {
+        let latest = self.nodes.get(&node).and_then(|pace| pace.latest);
+        latest.filter(|wait| now.since(wait.ended) < MEMORY).map_or(Duration::ZERO, |wait| wait.took)
+    }
+
     /// Returns the fastest response time of `node`, which reflects its network distance; zero if it is unknown.
     pub fn distance(&self, node: NodeId) -> Duration {
         self.nodes.get(&node).and_then(|pace| pace.fastest).unwrap_or_default()

@@ -6,7 +6,7 @@ use crate::base::id::{Address, Generation, NodeId, Slot};
 use crate::base::site::Site;
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
-use crate::member::gossip::{Standing, TransferProgress};
+use crate::member::gossip::Standing;
 use crate::member::load::Load;
 use crate::member::meter::Signals;
 use crate::node::cluster::force;
@@ -14,6 +14,7 @@ use crate::node::cluster::plan::{self, Orders};
 use crate::node::cluster::turn::Role;
 use crate::node::look::Look;
 use crate::node::repair::tombstones::{self, SweepWait};
+use crate::node::restoring::{is_rebuilding, is_restoring};
 use crate::node::wire;
 use crate::ring::layout::{Layout, LayoutError};
 use crate::ring::placement::Placement;
@@ -215,8 +216,7 @@ impl Look<'_> {
             match placement.gains(node, slot) {
                 true => placement.fetches(node, slot) && standing.whole == placement.id(),
                 false => {
-                    !plan::is_restoring(node, placement, self.cluster.view())
-                        && !self.may_be_empty(node, placement)
+                    !is_restoring(node, placement, self.cluster.view()) && !self.may_be_empty(node, placement)
                 }
             }
         };
@@ -340,13 +340,11 @@ impl Look<'_> {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
-    /// Returns whether this node can count on `node` for reads. A node that is rebuilding its disk refuses them, but
-    /// one with a damaged table refuses only a few.
+    /// Returns whether this node can count on `node` for reads.
     pub fn answers_reads(self, node: NodeId) -> bool {
         let view = self.cluster.view();
-        let is_rebuilding = view.standing(node).transfer != Some(TransferProgress::DAMAGED)
-            && self.placement().is_some_and(|placement| plan::is_restoring(node, placement, view));
-        self.is_usable(node) && !self.cluster.links.is_broken(node) && !is_rebuilding
+        let refuses = self.placement().is_some_and(|placement| is_rebuilding(node, placement, view));
+        self.is_usable(node) && !self.cluster.links.is_broken(node) && !refuses
     }
 
     /// Returns whether this node has been removed from the cluster.

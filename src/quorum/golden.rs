@@ -11,7 +11,7 @@ use crate::quorum::tally::Level;
 use crate::quorum::write::{Ack, Counting, Proof, WriteTally};
 
 /// The columns are the request, its events (each with the resulting state) and the final counts. The coordinator is `a`
-/// unless `by` names another node.
+/// unless `by` names another node. `move x b` expects x to move to the seat of b, and `stay b` expects no stand-in to.
 const WRITES: &str = "
 n=1 w=1            | ack a=met                                    | acks=1 missing=
 n=1 w=1            | fail a=impossible, ack a=met                 | acks=1 missing=
@@ -37,6 +37,13 @@ n=3 w=2 sloppy     | for x b=, for y c=, fail b=wait, fail c=wait, fail x=wait, 
 n=3 w=2 sloppy pw=2 | for x c=, hint x=wait, ack a=wait, ack b=met | acks=3 missing=
 n=3 w=2 sloppy pw=2 | for x c=, hint x=wait, ack a=wait, fail b=wait, fail c=impossible | acks=2 missing=b
 n=3 w=2 sloppy by=x | for x a=, for y b=, hint y=wait, hint x=met | acks=2 missing=c
+n=3 w=3 sloppy     | for x c=, ack a=, fail b=impossible, move x b=, ack c=wait, hint x=met | acks=3 missing=
+n=3 w=3 sloppy     | for x c=, hint x=, ack a=, stay b=, ack c=, move x b=wait, hint x=met | acks=3 missing=
+n=3 w=3 sloppy     | for x c=, ack a=, fail b=, move x b=, ack b=, fail c=, stay c=impossible | acks=2 missing=c
+n=3 w=3 sloppy     | for x c=, ack a=, fail c=, fail b=, stay b=impossible | acks=1 missing=bc
+n=3 w=3 sloppy     | for x c=, ack a=, ack c=, fail x=, fail b=, stay b=impossible | acks=2 missing=b
+n=3 w=2 sloppy     | for x c=, hint x=, fail b=, stay b=wait, ack a=met | acks=2 missing=b
+n=3 w=3 sloppy by=x | for x c=, ack a=, ack c=, fail b=, stay b=impossible | acks=2 missing=b
 n=3 w=1 pw=2       | ack a=wait, ack b=met                        | acks=2 missing=c
 n=3 w=1 pw=0       | ack a=met                                    | acks=1 missing=bc
 n=3 w=2 dw=1       | hold a=wait, hold b=wait, ack b=wait, ack a=met | acks=2 missing=c
@@ -164,6 +171,8 @@ fn write_decisions_match_the_table() {
             let words: Vec<&str> = what.split(' ').collect();
             match words[0] {
                 "for" => tally.stand_in(node(words[1]), node(words[2])),
+                "move" => assert_eq!(tally.move_stand_in(node(words[2]), |_| true), Some(node(words[1]))),
+                "stay" => assert_eq!(tally.move_stand_in(node(words[1]), |_| true), None, "{events}"),
                 "excuse" => tally.excuse(node(words[1])),
                 "ack" => tally.acked(node(words[1]), Ack::OnDisk),
                 "hold" => tally.acked(node(words[1]), Ack::InMemory),

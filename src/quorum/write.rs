@@ -45,6 +45,8 @@ struct StandIn {
     node: NodeId,
     seat: Mask,
     state: HintState,
+    /// Whether the node first stood in for another replica.
+    has_moved: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -126,8 +128,39 @@ impl WriteTally {
         assert!(self.replicas.bit(node) == 0, "a stand-in cannot be a replica of the key");
         assert!(seat != 0, "a stand-in must replace a replica of the key");
         if !self.stands_in(node) {
-            self.stand_ins.push(StandIn { node, seat, state: HintState::Asked });
+            self.stand_ins.push(StandIn { node, seat, state: HintState::Asked, has_moved: false });
         }
+    }
+
+    /// Moves a stand-in to `target` if the write needs that seat and can do without the stand-in's present one. Returns
+    /// the stand-in, which needs a new hint. It moves only once, and never if it is the coordinator, whose hint is the
+    /// record of the dot.
+    pub fn move_stand_in(&mut self, target: NodeId, may_respond: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let seat = self.replicas.bit(target);
+        if !(WriteTally { failed: self.failed | seat, ..self.clone() }).is_hopeless() {
+            return None;
+        }
+        let can_move = |asked: &StandIn| {
+            !asked.has_moved
+                && asked.node != self.coordinator
+                && matches!(asked.state, HintState::Asked | HintState::Stored)
+        };
+        let mut movable = self.stand_ins.iter().enumerate().filter(|(_, asked)| can_move(asked));
+        let (node, moved) = movable.find_map(|(at, &StandIn { node, seat: vacated, .. })| {
+            let mut moved = self.clone();
+            moved.stand_ins[at] = StandIn { node, seat, state: HintState::Asked, has_moved: true };
+            // The move may depend on the replica that it leaves only if the write has no other chance.
+            let is_last_chance =
+                self.is_hopeless() && !moved.is_hopeless() && self.nodes(vacated).all(&may_respond);
+            (moved.expects_enough() || is_last_chance).then_some((node, moved))
+        })?;
+        *self = moved;
+        Some(node)
+    }
+
+    /// Returns whether `node` is a stand-in that has [moved](WriteTally::move_stand_in).
+    pub fn has_moved(&self, node: NodeId) -> bool {
+        self.stand_ins.iter().any(|asked| asked.node == node && asked.has_moved)
     }
 
     /// Returns whether `node` was sent a hint.

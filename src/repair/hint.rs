@@ -134,6 +134,11 @@ impl HintIndex {
         self.targets.get(&target).is_some_and(|queue| queue.hints.contains_key(key))
     }
 
+    /// Returns whether there is a [lasting](LASTING) hint for `key`.
+    pub fn lasts(&self, key: &[u8]) -> bool {
+        self.targets.values().any(|queue| queue.hints.get(key).is_some_and(|hint| hint.since == LASTING))
+    }
+
     /// Removes a hint. Returns false if the hint did not exist.
     pub fn remove(&mut self, target: NodeId, key: &Bytes) -> bool {
         self.take(target, key).is_some()

@@ -64,6 +64,7 @@ use std::cell::LazyCell;
 use std::format;
 use std::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
@@ -243,8 +244,8 @@ impl Judge {
         allowed
     }
 
-    /// Excuses the votes of `host` for states that no disk would hold if `disk` replaced that host's disk. No majority
-    /// has accepted such a state, and no repair can restore it.
+    /// Excuses the votes for states that no disk would hold if `disk` replaced the disk of `host`. No client has seen
+    /// such a state, and no repair can restore it, not even on a replica that was damaged earlier.
     fn excuse_last_votes(&mut self, world: &World, host: usize, disk: &SimDisk) {
         let mut stores = LazyCell::new(|| {
             let stores =
@@ -254,9 +255,11 @@ impl Judge {
                 });
             stores.collect::<Vec<_>>()
         });
-        self.vote_ledger.excuse_unless(host, |key, ballot| {
+        let mut survives = |key: &Bytes, ballot| {
             stores.iter_mut().any(|store| store.load(key).is_some_and(|state| state.ballot() >= Some(ballot)))
-        });
+        };
+        let damaged = world.hosts().iter().enumerate().filter(|&(number, it)| number == host || it.harmed);
+        damaged.for_each(|(number, _)| self.vote_ledger.excuse_unless(number, &mut survives));
     }
 
     /// Records the observations from the last event in `world`.

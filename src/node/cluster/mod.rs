@@ -255,6 +255,13 @@ impl Cluster {
         self.notes.has_left
     }
 
+    /// Returns whether this node has left, and the members have fetched its data or given it up.
+    pub fn has_stale_data(&self, me: NodeId) -> bool {
+        self.has_left()
+            && self.notes.surplus != Surplus::Unknown
+            && self.placement().is_some_and(|placement| placement.member(me).is_none())
+    }
+
     /// Publishes `standing` along with this node's join mode. Returns whether the update might unblock a layout change.
     pub fn publish(&mut self, standing: Standing, config: &Config) -> bool {
         let before = self.view.own_standing();

@@ -13,10 +13,11 @@ use alloc::vec::Vec;
 use crate::base::id::{Generation, NodeId};
 use crate::base::site::Site;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
-use crate::member::gossip::{Card, Join, TransferProgress};
+use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
 use crate::node::cluster::turn::Role;
 use crate::node::config::DEFAULT_ZONE;
+use crate::node::restoring::is_restoring;
 use crate::ring::history::History;
 use crate::ring::layout::{CAPACITY_SUM_MAX, Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
@@ -479,14 +480,6 @@ fn given_up(
         node != me && is_gone && !placement.layout().is_lost(node)
     };
     placement.history().nodes().into_iter().filter(is_given_up).collect()
-}
-
-/// Returns whether a node is fetching data that it should already have: it reports damage, or a transfer although it
-/// has gained no slot or has received all that it has gained.
-pub fn is_restoring(node: NodeId, placement: &Placement, view: &ClusterView) -> bool {
-    let standing = view.standing(node);
-    let has_all = placement.slots_to_fetch(node) == 0 || standing.whole == placement.id();
-    standing.transfer.is_some_and(|progress| has_all || progress == TransferProgress::DAMAGED)
 }
 
 /// Returns the nodes that may lack writes that they have acknowledged: those whose data has been abandoned, and those

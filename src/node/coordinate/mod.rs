@@ -185,7 +185,8 @@ impl Coordinator {
             }
             let Some((op, deadline)) = reads.oldest().or_else(|| writes.oldest()) else { return };
             ctx.end_op(op, deadline);
-            self.expire(op, replica, ctx);
+            self.reads.expire(op, replica, ctx);
+            self.writes.expire(op, replica, ctx);
         }
     }
 
@@ -320,7 +321,7 @@ impl Coordinator {
     /// Finishes an operation that has timed out: the client receives an outcome, and hints or repairs deliver the data
     /// to the replicas that lack it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
-        self.writes.expire(op, replica, ctx);
+        self.writes.on_deadline(op, replica, ctx);
         self.reads.expire(op, replica, ctx);
         self.forwards.expire(op, ctx);
         self.registers.expire(op, replica, ctx);

@@ -89,8 +89,14 @@ fn a_timed_out_write_has_an_unknown_outcome_and_leaves_hints() {
     let key = bench.key(true);
     begin(&mut coordinator, &mut bench, &key, put());
     let op = op_of(&bench.sent()[0].1);
+    let half = bench.shared.config.consistency.timeout.divided(2);
+    // An early deadline ends the client's wait, but not the replicas' time.
+    bench.pass(half);
     bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
     assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Unknown { acks: 0, .. }]));
+    assert_eq!(bench.sent(), []);
+    bench.pass(half);
+    bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
     let kept = bench.sent();
     assert!(kept.len() == 3 - 1 && kept.iter().all(|(_, sent)| matches!(sent, Message::Hint { .. })));
     assert!(coordinator.is_empty());

@@ -7,6 +7,12 @@ use crate::base::id::NodeId;
 use crate::base::sorted::SortedSet;
 use crate::base::time::WallTime;
 use crate::node::context::Context;
+use crate::node::restoring::is_rebuilding;
+
+/// Returns whether `node` responds and is not rebuilding its disk.
+pub fn answers_reads(node: NodeId, ctx: &Context) -> bool {
+    ctx.responds(node) && !ctx.placement.is_some_and(|placement| is_rebuilding(node, placement, ctx.view))
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiryBacklog {
@@ -29,7 +35,8 @@ impl ExpiryBacklog {
     /// or left the cluster.
     pub fn release(&mut self, is_crowded: bool, ctx: &Context) -> Option<WallTime> {
         let has_left = |node| ctx.placement.is_none_or(|placement| placement.member(node).is_none());
-        let is_over = is_crowded || self.absent.iter().any(|&node| ctx.responds(node) || has_left(node));
+        let is_over =
+            is_crowded || self.absent.iter().any(|&node| answers_reads(node, ctx) || has_left(node));
         is_over.then(|| core::mem::take(self).from)?
     }
 

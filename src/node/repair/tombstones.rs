@@ -403,15 +403,14 @@ fn participants(
     leavers: &Leavers,
     view: &ClusterView,
 ) -> impl Iterator<Item = NodeId> {
-    // A sole member may lack the second observer that it needs to declare a former member down.
-    let is_alone = placement.layout().members().len() == 1;
     let others = view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
-    let others = others.filter(move |&node| !is_alone || view.usable(node));
+    let others = others.filter(move |&node| !view.is_long_silent(node));
     placement.layout().nodes().chain(others).chain(leavers.with_hints())
 }
 
 /// Returns the sorted IDs of the nodes that hold up the sweep of the newest series: those in the earliest stage, and
-/// any unresponsive node that has stages left.
+/// any node that has stages left and is unresponsive or short of space. Such a node also keeps the others from
+/// delivering their hints.
 pub fn laggards(
     placement: &Placement,
     leavers: &Leavers,
@@ -425,7 +424,8 @@ pub fn laggards(
         [numbered, delivered, compared, known].into_iter().skip_while(|&series| series >= newest).count()
     };
     let most = nodes.values().map(stages_left).max().unwrap_or(0);
-    let lags = |node, left| left > 0 && (left == most || !is_usable(node));
+    let is_impaired = |node| !is_usable(node) || !view.standing(node).load.has_space();
+    let lags = |node, left| left > 0 && (left == most || is_impaired(node));
     nodes
         .iter()
         .filter(|&(&node, progress)| lags(node, stages_left(progress)))

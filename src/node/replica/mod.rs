@@ -241,15 +241,35 @@ impl Replica {
 
     /// Merges the incoming siblings, `news`, into a key's stored siblings.
     pub fn merge(&mut self, key: &Bytes, news: &Siblings, ctx: &mut Context) -> Result<Merged, StoreError> {
+        self.merge_if(self.store.admit(news), key, news, ctx)
+    }
+
+    /// Merges this node's own hints, even if the disk is short of space. Requests would otherwise miss their writes.
+    pub fn merge_hints(
+        &mut self,
+        key: &Bytes,
+        kept: &Siblings,
+        ctx: &mut Context,
+    ) -> Result<Merged, StoreError> {
+        self.merge_if(Ok(()), key, kept, ctx)
+    }
+
+    fn merge_if(
+        &mut self,
+        admitted: Result<(), StoreError>,
+        key: &Bytes,
+        news: &Siblings,
+        ctx: &mut Context,
+    ) -> Result<Merged, StoreError> {
         // The record of a copy would cancel this replica's vote, so it must not precede a merge that is refused.
-        if self.store.admit(news).is_ok() {
+        if admitted.is_ok() {
             promises::note_copy(key, news, &mut self.store, ctx.disk)?;
         }
         if news.ballot().is_some() && self.store.look_at(key, ctx.disk, |held| held.clashes_with(news))? {
             ctx.fact(Fact::MisfitDropped);
         }
         let mut missing = None;
-        let merged = self.store.merge(key, news, self.numbering.life(), &mut missing, ctx.disk);
+        let merged = self.store.merge(key, news, admitted, self.numbering.life(), &mut missing, ctx.disk);
         // If this node has just gained the slot or no longer owns it, a missing write does not mean that the disk has
         // lost data.
         if missing.is_some() && self.is_complete_for(key, ctx) {

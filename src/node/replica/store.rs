@@ -492,11 +492,13 @@ impl Store {
     }
 
     /// Merges `news` into a key's stored siblings. `life` is this node's current life. If `news` covers a write from
-    /// that life but the stored siblings do not, `missing` is set to that write's dot.
+    /// that life but the stored siblings do not, `missing` is set to that write's dot. The merge fails with
+    /// the error in `admitted` only if it would change the key.
     pub fn merge(
         &mut self,
         key: &Bytes,
         news: &Siblings,
+        admitted: Result<(), StoreError>,
         life: Actor,
         missing: &mut Option<Dot>,
         disk: &mut dyn Disk,
@@ -520,7 +522,7 @@ impl Store {
         if !merged.is_valid() {
             return Err(StoreError::TooLarge);
         }
-        self.admit(news)?;
+        admitted?;
         let position = self.save(key, before, &merged, disk)?;
         Ok(Merged { changed: true, position, beside, swept })
     }

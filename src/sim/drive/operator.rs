@@ -42,9 +42,7 @@ pub fn act(world: &mut World, index: usize) {
 /// member.
 fn change(world: &mut World, index: usize, leaver: Option<usize>, n: Option<u8>) {
     let Some(by) = members(world).find(|&by| leaver != Some(by)) else { return world.repeat_order(index) };
-    // A new order would replace a pending order to force a layout.
-    if world.scenario().forces_takeovers() && world.hosts()[by].node.as_ref().and_then(Core::force).is_some()
-    {
+    if awaits_force(world, by) {
         return world.repeat_order(index);
     }
     let orders = edits(world, by, &[], leaver.as_slice(), n);
@@ -57,6 +55,11 @@ fn change(world: &mut World, index: usize, leaver: Option<usize>, n: Option<u8>)
     if orders != Orders::default() {
         world.deliver_order(index, by, orders);
     }
+}
+
+/// Returns whether the operator is about to force a layout through `by`. A new order would replace that one.
+fn awaits_force(world: &World, by: usize) -> bool {
+    world.scenario().forces_takeovers() && world.hosts()[by].node.as_ref().and_then(Core::force).is_some()
 }
 
 /// Delivers an order that depends on the recipient's state. The operator does not retry.
@@ -99,7 +102,8 @@ fn complete_commits(world: &mut World, index: usize) {
         (0..world.hosts().len()).filter(|&node| world.is_wanted(node) == Some(is_wanted)).collect::<Vec<_>>()
     });
     let n = world.last_order_of_n().and_then(|last| world.faults()[last].action.replicas());
-    if let Some(by) = members(world).min_by_key(|by| leave.contains(by)) {
+    let by = members(world).min_by_key(|by| leave.contains(by));
+    if let Some(by) = by.filter(|&by| !awaits_force(world, by)) {
         let mut orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
         // A replaced node cannot hand over its data. In a manual cluster, only the operator can say so.
         if let Some(placement) = world.hosts()[by].node.as_ref().and_then(Core::placement) {
@@ -124,6 +128,22 @@ fn follow_replacement(world: &mut World, index: usize, host: usize) {
     }
     if forces {
         force_takeover(world);
+    }
+    if forces && world.have_faults_ended() {
+        admit_successor(world, host);
+    }
+}
+
+/// Admits the node on `host` to a manual cluster if a forced layout has left it no predecessor to replace.
+fn admit_successor(world: &mut World, host: usize) {
+    let is_due = world.hosts()[host].config().join == Join::Manual && world.is_wanted(host) == Some(true);
+    let Some(newest) = ghost::newest_placement(world).filter(|_| is_due) else { return };
+    let has_place = newest.layout().nodes().any(|node| host_of(node) == Some(host));
+    let can_decide = |node: &Core| node.placement() == Some(newest) && node.force().is_none();
+    let by = members(world).find(|&by| world.hosts()[by].node.as_ref().is_some_and(can_decide));
+    if let Some(by) = by.filter(|_| !has_place) {
+        let orders = edits(world, by, &[host], &[], None);
+        world.give_order(by, orders);
     }
 }
 

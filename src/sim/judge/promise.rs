@@ -21,6 +21,8 @@ use crate::causal::dot::Dot;
 use crate::node::config::Config;
 use crate::node::consistency::{Durability, Options};
 use crate::quorum::tally::Level;
+use crate::ring::layout::Member;
+use crate::sim::judge::ghost::newest_placement;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::Asked;
 use crate::sim::world::World;
@@ -99,6 +101,16 @@ impl Places {
     }
 }
 
+/// Returns whether a member's configuration names a zone that is not in the layout yet.
+fn awaits_zone(world: &World) -> bool {
+    let differs = |member: &Member| {
+        let host = host_of(member.node).and_then(|host| world.hosts().get(host));
+        host.is_some_and(|host| host.site().zone != member.site.zone)
+    };
+    world.scenario().changes_layout()
+        && newest_placement(world).is_some_and(|placement| placement.layout().members().iter().any(differs))
+}
+
 impl Promise {
     /// Returns the promise made by a write acknowledgement. `operation` is the write's index in the history.
     pub fn of(
@@ -112,7 +124,7 @@ impl Promise {
         let asked = operation.node as usize - 1;
         let options = &scenario.clients[world.clients[operation.client as usize].group].options;
         // Client options have no effect on registers.
-        let places = match operation.is_strong {
+        let places = match operation.is_strong || awaits_zone(world) {
             true => Places::default(),
             false => {
                 let nodes: Vec<&Config> = world.hosts().iter().map(Host::config).collect();

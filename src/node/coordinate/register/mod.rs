@@ -47,6 +47,7 @@ use crate::node::latency::Access;
 use crate::node::message::Message;
 use crate::node::replica::Replica;
 use crate::node::request::{Outcome, Rejection, Request};
+use crate::node::responses::prompt;
 use crate::quorum::need::Knob;
 use crate::quorum::register::{Poll, RegisterAnswer};
 use crate::quorum::tally::Level;
@@ -158,7 +159,8 @@ impl Registers {
             RoundPhase::Pause => {
                 let longest =
                     ctx.patience(slot, ctx.responses.write_patience(0)).divided(PAUSES_PER_PATIENCE);
-                ctx.rng.between(Duration::ZERO, longest.saturating_mul(1 << round.disturbed.min(DOUBLED_MAX)))
+                let doubled = longest.saturating_mul(1 << round.disturbed.min(DOUBLED_MAX));
+                ctx.rng.between(round.rival_needs, Duration(round.rival_needs.0 + doubled.0))
             }
             _ => ctx.patience(slot, round.write_patience(ctx)),
         };
@@ -477,6 +479,9 @@ impl Registers {
         let yields = has_leapt && matches!(round.phase, RoundPhase::Accept(_));
         round.disturbed = (round.disturbed + 1).max(if yields { YIELDS_LIKE } else { 0 });
         round.outbid = round.outbid.max(ballot);
+        let trip =
+            if yields { ctx.responses.writes.latest(ballot.node, ctx.now.mono) } else { Duration::ZERO };
+        round.rival_needs = trip.saturating_mul(2).min(prompt(ctx.config.consistency.timeout));
         match round.phase {
             RoundPhase::Repeat(_) if round.disturbed <= REPEATS_MAX => self.ask(key, RoundPhase::Look, ctx),
             _ if round.disturbed > 1 => self.ask(key, RoundPhase::Pause, ctx),

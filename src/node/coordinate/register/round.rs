@@ -83,6 +83,8 @@ pub struct Round {
     pub disturbed: u32,
     /// The highest ballot that has outbid the round.
     pub outbid: RegisterBallot,
+    /// The shortest backoff that lets a slow rival finish its two round trips.
+    pub rival_needs: Duration,
 }
 
 /// A new state that a round has proposed.
@@ -123,6 +125,7 @@ impl Round {
             evicted: EvictionBatch::default(),
             disturbed: 0,
             outbid: RegisterBallot::default(),
+            rival_needs: Duration::ZERO,
         }
     }
 

@@ -50,7 +50,7 @@ pub struct Question {
     pub zone: Zone,
     /// The newest layout when the query was sent.
     layout: LayoutId,
-    started: Instant,
+    pub started: Instant,
     pub deadline: Instant,
     late: Instant,
     /// The nodes that have not answered yet.

@@ -46,8 +46,8 @@ use crate::node::latency::Access;
 use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
+use crate::node::timer::Timer;
 use crate::quorum::write::{Ack, Proof, WriteTally};
-
 use crate::ring::token::slot_of;
 
 /// The writes that this node coordinates.
@@ -223,7 +223,10 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<HandedBack> {
-        let Question { op, asker, mut request, mut consistency, zone, deadline, is_parked, .. } = question;
+        let Question { op, asker, mut request, mut consistency, zone, started, deadline, is_parked, .. } =
+            question;
+        // After a long query, the write's own timeout is too short to count as a sign of congestion.
+        ctx.note_delay(started);
         consistency.timeout = deadline.since(ctx.now.mono);
         let slot = slot_of(&request.key);
         let placement = ctx.placement;
@@ -404,10 +407,10 @@ impl Writes {
             }
             None => {
                 ctx.fact(Fact::StoreRefused);
+                write.tally.failed(node);
                 if write.tally.counting().sloppy && !write.replied {
                     stand_in_for(node, op, write, ctx);
                 }
-                write.tally.failed(node);
             }
         }
         self.advance(op, replica, ctx);
@@ -421,14 +424,16 @@ impl Writes {
     /// Records that a stand-in has stored or refused its hint.
     pub fn on_hinted(
         &mut self,
-        op: OpId,
+        hint_op: OpId,
         node: NodeId,
         durable: bool,
         beside: Option<&Siblings>,
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(write) = self.open.get_mut(&op) else { return ctx.fact(Fact::StoreLate) };
+        let op = hint_op.original();
+        let write = self.open.get_mut(&op).filter(|write| write.hint_op(op, node) == hint_op);
+        let Some(write) = write else { return ctx.fact(Fact::StoreLate) };
         if durable {
             write.note_beside(beside);
             write.tally.hinted(node);
@@ -584,6 +589,20 @@ impl Writes {
         self.open.values().any(|write| write.source == Source::Data && !ctx.is_replica(&write.key))
     }
 
+    /// Handles a write's deadline. If a query or a forwarding node has used up part of the timeout, the client gets its
+    /// reply now, but the replicas get a whole timeout. Hints for replicas that are merely busy would add to the load.
+    pub fn on_deadline(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
+        let end = |write: &WriteOp| write.started + ctx.config.consistency.timeout;
+        let Some(write) = self.open.get_mut(&op).filter(|it| ctx.now.mono < end(it) && !it.is_held_back)
+        else {
+            return self.expire(op, replica, ctx);
+        };
+        write.deadline = end(write);
+        ctx.timers.set(write.deadline, Timer::Op(op));
+        time_out(op, write, ctx);
+        self.advance(op, replica, ctx);
+    }
+
     /// Times out a write and keeps a hint for each replica that has not acknowledged it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
@@ -594,11 +613,7 @@ impl Writes {
         self.answered.remove(op);
         ctx.fact(Fact::WriteExpired);
         self.groups.end(op, &write.key, &mut self.questions, ctx);
-        if !write.replied {
-            ctx.note_timeout(write.started);
-            let outcome = write.unknown(ctx.identity.cluster);
-            reply(op, &mut write, outcome, ctx);
-        }
+        time_out(op, &mut write, ctx);
         if write.is_held_back {
             return; // No replica has been asked, so none has missed the write.
         }
@@ -673,6 +688,14 @@ fn kind(command: &Command) -> WriteKind {
         Command::Put { .. } | Command::Delete { .. } | Command::Get { .. } | Command::Alter(_) => {
             WriteKind::WithContext
         }
+    }
+}
+
+/// Reports an unknown outcome, unless the client has had its reply.
+fn time_out(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
+    if !write.replied {
+        ctx.note_timeout(write.started);
+        reply(op, write, write.unknown(ctx.identity.cluster), ctx);
     }
 }
 

@@ -21,6 +21,7 @@ use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::responses::Absence;
 use crate::quorum::write::Ack;
+use crate::ring::preference::next_stand_in;
 
 /// Sends a write to every replica and to a stand-in for each unresponsive replica.
 pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut Context) {
@@ -91,7 +92,7 @@ pub fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
             write.tally.failed(node);
         }
         // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
-        ctx.resend(node, write.hint(target, op));
+        ctx.resend(node, write.hint(node, target, op));
     }
     let me = ctx.me();
     let vacant = write.tally.vacant().filter(|&node| node != me);
@@ -112,12 +113,18 @@ pub fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Con
     if !write.tally.vacant().any(|vacant| vacant == target) {
         return;
     }
+    // A coordinator that is no replica comes first. Without a hint of its own, it needs a majority of the replicas.
+    let is_guest = |node| node == ctx.me() && write.source == Source::Hints;
+    let guest = next_stand_in(placement, write.slot, is_guest, write.tally.seated());
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
-    let next = further_stand_in(placement, write.slot, write.tally.seated(), ctx);
+    let next = guest.or_else(|| further_stand_in(placement, write.slot, write.tally.seated(), ctx));
     if let Some(node) = next {
         ctx.fact(Fact::PassedOver);
         write.tally.stand_in(node, target);
+        write.send_hint(node, target, op, ctx);
+    } else if let Some(node) = write.tally.move_stand_in(target, |node| ctx.may_respond(node)) {
+        ctx.fact(Fact::StandInMoved);
         write.send_hint(node, target, op, ctx);
     }
 }

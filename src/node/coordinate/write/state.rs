@@ -169,13 +169,21 @@ impl WriteOp {
         }
     }
 
-    pub fn hint(&self, target: NodeId, op: OpId) -> Message {
+    /// Returns the number under which write `op` asks `node` for a hint. An acknowledgement does not name the hint's
+    /// target, so a stand-in that has moved must not get the same number again.
+    pub fn hint_op(&self, op: OpId, node: NodeId) -> OpId {
+        if self.tally.has_moved(node) { op.alias() } else { op }
+    }
+
+    /// Returns the message that asks `node` to keep a hint for `target`.
+    pub fn hint(&self, node: NodeId, target: NodeId, op: OpId) -> Message {
+        let op = self.hint_op(op, node);
         Message::Hint { op, target, key: self.key.clone(), siblings: self.siblings.clone() }
     }
 
     /// Sends `node` a hint for `target`, as soon as [that is safe](Source::unsent_hints).
     pub fn send_hint(&mut self, node: NodeId, target: NodeId, op: OpId, ctx: &mut Context) {
-        let hint = self.hint(target, op);
+        let hint = self.hint(node, target, op);
         match &mut self.unsent_hints {
             Some(unsent) => unsent.push((node, hint)),
             None => ctx.send(node, hint),

@@ -12,6 +12,7 @@ use crate::node::message::NO_REPLY;
 use crate::node::replica::numbering::Certainty;
 use crate::node::request::{Command, Options};
 use crate::node::testing::{Bench, ME, written};
+use crate::quorum::tally::Level;
 use crate::ring::placement::Placement;
 
 /// Starts a plain write while none of the key's replicas is responding, and stores this node's hint for the write.
@@ -71,15 +72,10 @@ fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_lay
     assert!(bench.sync().into_iter().chain(bench.sent()).any(|message| message == own[0]));
 }
 
-/// The hint from the first round does not contain the second round's dot.
-#[test]
-fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
-    let (mut bench, mut writes) = (Bench::new(5), Writes::default());
-    let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
-    let key = bench.key(false);
-    let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-    // All replicas respond again and report that they already hold a different value.
-    let replicas = bench.others(&key);
+/// Ends the first round of a stand-in's write: all replicas respond again and report a different value. Returns the
+/// second round's operation number and dot.
+fn second_round(bench: &mut Bench, writes: &mut Writes, op: OpId, key: &Bytes) -> (OpId, Dot) {
+    let replicas = bench.others(key);
     bench.act(|replica, ctx| {
         replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));
         writes.on_hinted(op, ME, true, None, replica, ctx);
@@ -91,11 +87,75 @@ fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
         }
     });
     let again = bench.sent().into_iter().find_map(|(_, message)| match message {
-        Message::Store { siblings, .. } => Some(siblings.versions()[0].dot),
+        Message::Store { op, siblings, .. } => Some((op, siblings.versions()[0].dot)),
         _ => None,
     });
+    again.expect("a second round")
+}
+
+/// Returns the recipient, number and target of each hint that this node has requested since the last call.
+fn requested_hints(bench: &mut Bench) -> Vec<(NodeId, OpId, NodeId)> {
+    let hints = bench.sent().into_iter().filter_map(|(to, message)| match message {
+        Message::Hint { op, target, .. } if op != NO_REPLY => Some((to, op, target)),
+        _ => None,
+    });
+    hints.collect()
+}
+
+/// The hint from the first round does not contain the second round's dot.
+#[test]
+fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
+    let (mut bench, mut writes) = (Bench::new(5), Writes::default());
+    let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
+    let key = bench.key(false);
+    let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
+    let (_, again) = second_round(&mut bench, &mut writes, op, &key);
     let (_, next) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-    assert_ne!(next, again.expect("a second round"));
+    assert_ne!(next, again);
+}
+
+#[test]
+fn a_coordinator_without_a_hint_of_its_own_is_the_first_stand_in() {
+    let (mut bench, mut writes) = (Bench::new(5), Writes::default());
+    let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
+    let mut keys = (0..1000).map(|number| Bytes::from(alloc::format!("key-{number}").as_str()));
+    let key = keys.find(|key| bench.placement.fallbacks(slot_of(key)).nth(1) == Some(ME));
+    let key = key.expect("this node is the second choice for one of 1000 keys");
+    let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
+    let (op, _) = second_round(&mut bench, &mut writes, op, &key);
+    let refusing = bench.others(&key)[0];
+    bench.act(|replica, ctx| writes.on_stored(op, refusing, None, None, replica, ctx));
+    assert_eq!(requested_hints(&mut bench), [(ME, op, refusing)]);
+}
+
+#[test]
+fn a_stand_in_that_has_moved_counts_only_once_it_has_the_second_hint() {
+    let (mut bench, mut writes) = (Bench::new(4), Writes::default());
+    let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    let [silent, refusing] = bench.others(&key)[..] else { panic!("the key has three replicas") };
+    let op = bench.act(|replica, ctx| {
+        ctx.note_closed(silent);
+        let placement = ctx.placement.expect("the cluster has formed");
+        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+        let consistency = Consistency { w: Level::Count(3), ..Consistency::default() };
+        let (asker, learned) = (Asker::Client(ClientTag(1)), Some(Learned::Own(Certainty::Asked, 0)));
+        writes.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx).expect("a quorum");
+        let (&op, _) = writes.open.first_key_value().expect("an open write");
+        writes.on_stored(op, ME, Some(Ack::OnDisk), None, replica, ctx);
+        writes.on_stored(op, silent, Some(Ack::OnDisk), None, replica, ctx);
+        writes.on_stored(op, refusing, None, None, replica, ctx);
+        op
+    });
+    let [(stand_in, first, _), (again, second, target)] = requested_hints(&mut bench)[..] else {
+        panic!("the write must ask for two hints");
+    };
+    assert_eq!((again, target), (stand_in, refusing));
+    let acks = [first, second].map(|hint_op| {
+        bench.act(|replica, ctx| writes.on_hinted(hint_op, stand_in, true, None, replica, ctx));
+        writes.open.get(&op).map_or(3, |write| write.tally.acks())
+    });
+    assert_eq!(acks, [2, 3]);
 }
 
 /// Returns the siblings that this node has sent to other nodes since the last call.

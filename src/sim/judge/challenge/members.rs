@@ -66,7 +66,10 @@ fn suspended(it: &mut Candidate) -> Result<(), Cut> {
 fn entrusted(it: &mut Candidate) -> Result<(), Cut> {
     let (mut gossip, position) = (it.gossip()?, Position(1 << 40));
     let testimony = Testimony { reached: Some(position), earlier: None, has_checked: true };
-    it.tell(it.peer, Message::Leavers([(STRANGER, Duration::ZERO)].into()))?;
+    // A source repeats its list. The first step may also time out many writes, whose hints stall the disk.
+    for _ in 0..2 {
+        it.ask(it.peer, Message::Leavers([(STRANGER, Duration::ZERO)].into()))?;
+    }
     it.tell(it.peer, Message::Attested(gossip.clone().into(), testimony))?;
     // The mark shares the sync of the next write. At shutdown, the hints for open writes may leave no room for it.
     let (key, (siblings, _)) = (it.own_key()?, written(it.write()));

@@ -58,7 +58,13 @@ fn compare(name: &Bytes, key: &Key, findings: &mut Findings) {
             (Ok(held), Ok(expected)) if held.is_empty() && expected.is_empty() => {}
             (Ok(held), Ok(expected)) if held != expected => findings.add(|| {
                 let (ours, theirs) = (held.clock(), expected.clock());
-                let text = format!("{shown}: {node} has {ours}, but {first} has {theirs}");
+                let what = if held.parts() == expected.parts() { "versions or requests" } else { "parts" };
+                let text = match ours == theirs {
+                    true => {
+                        format!("{shown}: {node} and {first} have the clock {ours}, but different {what}")
+                    }
+                    false => format!("{shown}: {node} has {ours}, but {first} has {theirs}"),
+                };
                 Finding::new("data-differs", text).key(name).on([*node, *first])
             }),
             _ => {}

@@ -35,7 +35,9 @@ impl Counters {
                 && (part.dot.actor, &part.field) == (dot.actor, &counted.field)
         };
         let is_kept = written.parts().iter().any(continues) || is_cleared(counted, written);
-        if is_kept || !written.clock().covers(dot) || dot.series() < swept || !node.ghost.is_quiet() {
+        // Even if no sweep reaches an increment, the record of its delete may belong to the first series.
+        let series = if dot.is_sweepable() { dot.series() } else { 1 };
+        if is_kept || !written.clock().covers(dot) || series < swept || !node.ghost.is_quiet() {
             return None;
         }
         let deed =
