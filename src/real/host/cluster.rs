@@ -13,6 +13,7 @@ use crate::base::time::Instant;
 use crate::node::cluster::plan::{Order, Orders, has_only_copy};
 use crate::node::input::Input;
 use crate::node::look::Look;
+use crate::node::restoring::is_rebuilding;
 use crate::node::status::{MemberStatus, Status};
 use crate::real::host::orders::{self, Change};
 use crate::real::host::outage::Outage;
@@ -68,7 +69,8 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
 pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();
     let abort = look.abort().zip(placement);
-    let members: Vec<Value> = status.members.iter().map(|member| describe_member(member, look)).collect();
+    let members: Vec<Value> =
+        status.members.iter().map(|member| describe_member(member, status.node, look)).collect();
     json!({
         "node": status.node.to_string(),
         "layout": status.layout,
@@ -79,6 +81,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "changing": placement.is_some_and(|placement| placement.history().is_changing()),
         "members": members,
         "slots_short": status.slots_short,
+        "slots_unreadable": outage.unreadable,
         "slots_without_majority": outage.without_majority,
         "slots_majority_full": outage.majority_full,
         "hints": status.hints,
@@ -106,7 +109,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
     })
 }
 
-fn describe_member(member: &MemberStatus, look: Look) -> Value {
+fn describe_member(member: &MemberStatus, me: NodeId, look: Look) -> Value {
     json!({
         "node": member.node.to_string(),
         "address": member.address.to_string(),
@@ -114,6 +117,7 @@ fn describe_member(member: &MemberStatus, look: Look) -> Value {
         "zone": member.site.zone.to_string(),
         "host": member.site.host.as_ref().map(ToString::to_string),
         "state": member.state.name(),
+        "unheard": member.node != me && !look.view().has_heard(member.node),
         "broken_link": member.has_broken_link,
         "stores_late": member.stores_late,
         "lacks_layout": member.lacks_layout,
@@ -122,6 +126,7 @@ fn describe_member(member: &MemberStatus, look: Look) -> Value {
         "version": member.version,
         "slots": member.slots,
         "moving": member.is_fetching,
+        "rebuilding": look.placement().is_some_and(|it| is_rebuilding(member.node, it, look.view())),
         "awaited": member.is_awaited,
         "needs_force": look.needs_force(member.node),
         "only_copy": look.placement().is_some_and(|placement| has_only_copy(member.node, placement)),
@@ -173,6 +178,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
             "node": node.to_string(),
             "gains": gains,
             "loses": loses,
+            "hands_over": loses > 0 && after.member(node).is_none() && !after.layout().is_lost(node),
             "lacks_space": gains > 0 && !look.view().standing(node).load.has_space(),
             "slots": slots,
             "bytes": bytes(slots),

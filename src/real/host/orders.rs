@@ -91,8 +91,8 @@ fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> 
         (Order::Join, Some(_)) => Err(format!("ERR {name} is already a member")),
         (Order::ForceLeave, None) if found.is_awaited => Ok(found.node),
         (Order::Leave, None) if found.is_awaited => Err(format!(
-            "ERR {name} is already leaving, and the change needs its data: start the node if it is down, \
-             or add --force to abandon the writes that no other node has"
+            "ERR {name} is already leaving, and the change needs its data: if the node is running, just wait. If it \
+             is down, restart it, or add --force to abandon the writes that no other node has"
         )),
         (Order::Leave | Order::ForceLeave, None) => Err(format!("ERR {name} is not a member")),
         _ => Ok(found.node),

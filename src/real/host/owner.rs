@@ -307,6 +307,8 @@ impl Owner {
             reply["cannot_connect"] =
                 self.links.refusals.failures(std::time::Instant::now()).into_iter().collect();
             reply["sync_wait_seconds"] = (self.counters.stall.length(now).as_millis() / 1000).into();
+            let wait = self.quarantine.wait_left(self.node.look(), now);
+            reply["restore_wait_seconds"] = wait.map(|left| left.as_millis().div_ceil(1000)).into();
         }
         (Answer::Info(std::format!("{reply}")), input)
     }

@@ -113,10 +113,15 @@ impl Quarantine {
     /// Returns whether the node still waits for members that have joined since the backup. A newer layout ends the
     /// wait: it lists those members, or else it comes from an operator or from a node whose own wait is over.
     pub fn awaits_members(&mut self, look: Look, now: Instant) -> bool {
-        let Some(layout) = self.waits_under else { return false };
-        let waited = now.since(*self.waits_since.get_or_insert(now));
-        waited < look.config().gossip_every.saturating_mul(WAIT_ROUNDS)
-            && look.placement().is_some_and(|own| own.id() == layout)
+        self.waits_since.get_or_insert(now);
+        self.wait_left(look, now).is_some()
+    }
+
+    /// Returns how much longer the node [waits for members](Quarantine::awaits_members), if it does.
+    pub fn wait_left(&self, look: Look, now: Instant) -> Option<Duration> {
+        self.waits_under.filter(|&layout| look.placement().is_some_and(|own| own.id() == layout))?;
+        let end = self.waits_since.unwrap_or(now) + look.config().gossip_every.saturating_mul(WAIT_ROUNDS);
+        (now < end).then(|| end.since(now))
     }
 
     pub fn is_active(&self) -> bool {

@@ -203,8 +203,9 @@ fn status(reply: &Value) -> String {
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
     }
+    out += &rebuilds(reply, members);
     out += &strong_votes(reply);
-    out += &outdated(reply, members);
+    out += &restore_wait(reply).unwrap_or_else(|| outdated(reply, members));
     if reply["pending"] == true {
         let _infallible = writeln!(out, "pending: {PENDING}");
     }
@@ -307,6 +308,32 @@ fn successors(members: &[Value]) -> String {
         ))
     });
     advice.collect()
+}
+
+/// Describes the slots that cannot be read, and the rebuilds that an unresponsive member holds up.
+fn rebuilds(reply: &Value, members: &[Value]) -> String {
+    let slots = reply["slots_unreadable"].as_u64().filter(|&slots| slots > 0).map(|slots| {
+        format!("WARNING: up to {slots} of 16384 slots have no responsive replica with all their data\n")
+    });
+    let (up, silent): (Vec<Value>, Vec<Value>) =
+        members.iter().filter(|it| !it["slots"].is_null()).cloned().partition(|it| it["state"] == "up");
+    let silent = spaced(&silent.iter().map(|member| member["node"].clone()).collect());
+    let stuck = marked(&up, "rebuilding").zip(silent).map(|(nodes, silent)| {
+        format!(
+            "WARNING: {nodes} cannot rebuild the slots shared with {silent}, so requests for ordinary keys can \
+             fail too.\nThis lasts until you restart or remove the unresponsive members.\n"
+        )
+    });
+    slots.into_iter().chain(stuck).collect()
+}
+
+/// Describes a restored node's wait for newer members. A commit would end it, so the status must not suggest one.
+fn restore_wait(reply: &Value) -> Option<String> {
+    let left = span(reply["restore_wait_seconds"].as_u64()?);
+    Some(format!(
+        "this restored node waits another {left} for members that have joined since its backup, and then updates the \
+         layout\nby itself; do not commit a change before such members have started\n"
+    ))
 }
 
 /// Describes the slots whose strong keys are unavailable, and the members that are up but cannot vote on them.
@@ -434,7 +461,7 @@ fn sweep(reply: &Value) -> String {
         let hours = reply["sweep_wait_seconds"].as_u64().unwrap_or(0) / 3600;
         out += &format!(
             "WARNING: the sweep has been waiting for {hours} hours, and deleted keys take up space until it \
-             completes. Restart or remove any member that is down.\n"
+             completes. Restart or remove any member that is down, and free space on any node that is full.\n"
         );
     }
     out
@@ -456,7 +483,10 @@ fn doubts(members: &[Value]) -> String {
             "this node's latest write was not stored in time by {nodes}: check the network and their disks\n"
         )
     });
-    silent.into_iter().chain(apart).chain(late).chain(accused).collect()
+    let up: Vec<Value> = members.iter().filter(|member| member["state"] == "up").cloned().collect();
+    let unheard = marked(&up, "unheard")
+        .map(|nodes| format!("this node has not heard from {nodes} since it started, so they may be down\n"));
+    silent.into_iter().chain(unheard).chain(apart).chain(late).chain(accused).collect()
 }
 
 /// Returns the names of the members whose `flag` is true, if there are any.
@@ -577,6 +607,11 @@ fn plan(reply: &Value) -> String {
     if let Some(full) = marked(nodes, "lacks_space") {
         out += &format!("\nWARNING: the change cannot finish until there is free disk space on {full}");
     }
+    if let Some(leavers) = marked(nodes, "hands_over") {
+        out += &format!(
+            "\nkeep {leavers} running until the change ends; if a node has just died, finish its removal with --force"
+        );
+    }
     let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {
         let short = &reply["slots_without_majority"];
@@ -640,6 +675,28 @@ mod tests {
             successors(&[old, serde_json::json!({ "address": "a", "state": "up" })]).contains("abandon")
         };
         assert_eq!([(true, Some(9)), (true, None), (false, Some(9))].map(warns), [true, true, false]);
+    }
+
+    #[test]
+    fn the_status_warns_of_a_rebuild_only_while_a_member_holds_it_up() {
+        let warns = |(state, slots): (&str, Option<u32>)| {
+            let rebuilding =
+                serde_json::json!({ "node": "n1", "state": "up", "slots": 9, "rebuilding": true });
+            let other = serde_json::json!({ "node": "n2", "state": state, "slots": slots });
+            status(&serde_json::json!({ "layout": 2, "members": [rebuilding, other] }))
+                .contains("n1 cannot rebuild the slots shared with n2")
+        };
+        assert_eq!([("down", Some(9)), ("up", Some(9)), ("down", None)].map(warns), [true, false, false]);
+    }
+
+    #[test]
+    fn the_status_suggests_no_plan_while_a_restored_node_waits() {
+        let shown = |left: Option<u32>| {
+            let reply =
+                serde_json::json!({ "layout": 2, "changed_members": ["n1"], "restore_wait_seconds": left });
+            ["waits another 20 s", "cluster plan"].map(|part| status(&reply).contains(part))
+        };
+        assert_eq!([Some(20), None].map(shown), [[true, false], [false, true]]);
     }
 
     #[test]

@@ -158,6 +158,7 @@ fn info(all: &Topology) -> String {
     let assigned = count(&|_| true);
     let served = count(&|range| range.replicas.first().is_some_and(|&place| all.members[place].responds));
     let state = if served == u32::from(SLOTS) { "ok" } else { "fail" };
+    let leaders = (0..all.members.len()).filter(|&place| all.led_by(place).next().is_some());
     let lines = [
         ("cluster_state", state.to_string()),
         ("cluster_slots_assigned", assigned.to_string()),
@@ -165,7 +166,7 @@ fn info(all: &Topology) -> String {
         ("cluster_slots_pfail", "0".to_string()),
         ("cluster_slots_fail", (assigned - served).to_string()),
         ("cluster_known_nodes", all.members.len().to_string()),
-        ("cluster_size", all.members.len().to_string()),
+        ("cluster_size", leaders.count().to_string()),
         ("cluster_current_epoch", all.epoch.to_string()),
         ("cluster_my_epoch", all.epoch.to_string()),
     ];
