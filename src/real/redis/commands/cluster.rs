@@ -172,3 +172,16 @@ fn info(all: &Topology) -> String {
     ];
     lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_slots_is_known_but_does_not_add_to_the_size() {
+        let end = |node| ClientEnd { node: NodeId(node), host: "host".into(), port: 6379, responds: true };
+        let ranges = Vec::from([SlotRange { first: 0, last: SLOTS - 1, replicas: Vec::from([0]) }]);
+        let shown = info(&Topology { me: NodeId(1), epoch: 1, members: [1, 2].map(end).into(), ranges });
+        assert!(shown.contains("cluster_known_nodes:2\r\ncluster_size:1\r\n"), "{shown}");
+    }
+}
