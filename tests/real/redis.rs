@@ -105,6 +105,7 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     rejected_commands_change_nothing(&mut a);
     refusals_are_logged_once(&nodes[0]);
     transactions_on_a_strong_key_are_isolated(&mut a, &mut b);
+    a_cache_script_runs_on_an_ordinary_key(&mut a, &mut b);
 
     // Key expiry takes effect on every node.
     check(&mut a, &[("SET brief v PX 300", "OK")]);
@@ -174,6 +175,23 @@ fn transactions_on_a_strong_key_are_isolated(a: &mut Client, b: &mut Client) {
     check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK"), ("PING", "QUEUED")]);
     check(b, &[("DEL strong:n", ":1")]);
     assert!(!say(a, "EXEC").contains("PONG"), "the watched key has changed");
+}
+
+fn a_cache_script_runs_on_an_ordinary_key(a: &mut Client, b: &mut Client) {
+    let script = "redis.call('HSET',KEYS[1],'data',ARGV[4])\nif\nARGV[3]~='-1'\nthen\n\
+                  redis.call('EXPIRE',KEYS[1],ARGV[3])\nend\nreturn\n1";
+    let hash = say(a, &format!("SCRIPT LOAD {script}"));
+    check(a, &[(&format!("EVAL {script} 1 entry 0 0 -1 old"), ":1")]);
+    check(b, &[("HGET entry data", "old"), ("TTL entry", ":-1")]);
+    check(a, &[(&format!("EVALSHA {hash} 1 entry 0 0 900 new"), ":1")]);
+    check(
+        b,
+        &[("HGET entry data", "new"), ("PERSIST entry", ":1"), ("DEL entry", ":1"), ("SET entry v", "OK")],
+    );
+    check(a, &[(&format!("EVALSHA {hash} 1 entry 0 0 900 new"), WRONG_TYPE), ("TTL entry", ":-1")]);
+    let other = say(a, "SCRIPT LOAD return(1)");
+    assert!(say(a, &format!("EVALSHA {other} 1 entry 0 0 900 new")).starts_with("-UNSUPPORTED"));
+    check(a, &[("DEL entry", ":1")]);
 }
 
 fn every_node_lists_all_keys(a: &mut Client, b: &mut Client) {

@@ -29,7 +29,7 @@ const CLOCK: &str = "The responding node's clock determines whether a key has ex
                      key is strong. Times after the year 2554 are refused.";
 
 pub const TABLE: &[Spec] = &[
-    Spec::new("EXPIRE", -3, "write fast", ONE, |args| expire(args, SECONDS, "expire")).but(CLOCK),
+    Spec::new("EXPIRE", -3, "write fast", ONE, expire_in).but(CLOCK),
     Spec::new("PEXPIRE", -3, "write fast", ONE, |args| expire(args, MILLIS, "pexpire")).but(CLOCK),
     Spec::new("EXPIREAT", -3, "write fast", ONE, |args| expire(args, SECONDS_AT, "expireat")).but(CLOCK),
     Spec::new("PEXPIREAT", -3, "write fast", ONE, |args| expire(args, MILLIS_AT, "pexpireat")).but(CLOCK),
@@ -101,6 +101,11 @@ impl Conditions {
             || self.gt && old.is_none_or(|old| new <= old)
             || self.lt && old.is_some_and(|old| new >= old))
     }
+}
+
+/// Implements `EXPIRE`.
+pub(super) fn expire_in(args: &[&[u8]]) -> Result<Action, String> {
+    expire(args, SECONDS, "expire")
 }
 
 fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {

@@ -78,7 +78,7 @@ fn pairs(fields: Fields) -> impl Iterator<Item = (Value, Value)> {
     fields.into_iter().map(|(name, leaf)| (Value::Bulk(name), shown(leaf)))
 }
 
-fn hset(name: &str, shape: Shape, args: &[&[u8]]) -> Result<Action, String> {
+pub(super) fn hset(name: &str, shape: Shape, args: &[&[u8]]) -> Result<Action, String> {
     let (key, pairs) = (args[0], &args[1..]);
     if !pairs.len().is_multiple_of(2) {
         return Err(wrong_number(name));

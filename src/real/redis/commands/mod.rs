@@ -24,6 +24,7 @@ pub mod cluster;
 pub mod connection;
 pub mod expiry;
 pub mod hashes;
+mod idioms;
 pub mod keys;
 pub mod migration;
 pub mod numbers;

@@ -8,13 +8,12 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
 use crate::real::redis::change::change;
-use crate::real::redis::commands::numbers::count;
+use crate::real::redis::commands::idioms::{Idiom, fit_an_entry};
 use crate::real::redis::commands::{owned, wrong_number};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::options::Taker;
-use crate::real::redis::perform::perform;
 use crate::real::redis::resp::Value;
 use crate::real::redis::script::lua;
 use crate::real::redis::spec::{NONE, Spec};
@@ -28,65 +27,48 @@ const ONE_KEY: &str = "A script can run only string commands on one key, which m
 
 pub const TABLE: &[Spec] = &[
     Spec::strong("EVAL", -3, "write noscript movablekeys", NONE, |args, strong| {
-        if let Some(action) = increment(args, strong) {
-            return Ok(action);
-        }
         let code = Bytes::new(args[0]);
-        run(&args[1..], strong, move |node| node.server.scripts.add(&code).map(|_| code))
+        let is_idiom = |words: &[Bytes]| Idiom::of(args[0], words).is_some();
+        run(&args[1..], strong, is_idiom, move |node| node.server.scripts.add(&code).map(|_| code))
     })
     .differs(ONE_KEY),
     Spec::strong("EVALSHA", -3, "write noscript movablekeys", NONE, |args, strong| {
         let hash = Bytes::new(args[0]);
-        run(&args[1..], strong, move |node| node.server.scripts.find(&hash).ok_or_else(|| MISSING.to_owned()))
+        let find = move |node: &Handle| node.server.scripts.find(&hash).ok_or_else(|| MISSING.to_owned());
+        run(&args[1..], strong, fit_an_entry, find)
     })
     .differs(ONE_KEY),
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
         .differs("`DEBUG` is not supported. Scripts always terminate, so `KILL` has nothing to stop."),
 ];
 
-/// The scripts with which `django-redis` increments a counter. If they are refused, it silently falls back to `GET` and
-/// `SET`, which lose concurrent increments.
-const INCREMENT: &str = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
-const INCREMENT_EXISTING: &str = "local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then \
-                                  return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end";
-
-/// Returns the equivalent commands if `EVAL` applies [`INCREMENT`] or [`INCREMENT_EXISTING`] to an ordinary key.
-fn increment(args: &[&[u8]], strong: &StrongPrefixes) -> Option<Action> {
-    let [code, b"1", key, by] = args else { return None };
-    let code = str::from_utf8(code).ok().filter(|_| !strong.cover(key))?;
-    let mut known = [INCREMENT, INCREMENT_EXISTING].into_iter();
-    let script = known.find(|script| script.split_whitespace().eq(code.split_whitespace()))?;
-    let (key, add) = (Bytes::new(key), integer(by).map(|by| count(key, by)));
-    Some(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
-        if script == INCREMENT_EXISTING && !node.read(&key).await?.exists() {
-            return Ok(Value::Null);
-        }
-        Ok(perform(add?, &node).await)
-    })))
-}
-
-/// Parses the key count, keys and arguments, then runs the script that `find` returns.
+/// Parses the key count, keys and arguments, then runs the script that `find` returns. An ordinary key is refused at
+/// once, unless the script `may_be_idiom`, given its arguments.
 fn run(
     args: &[&[u8]],
     strong: &StrongPrefixes,
+    may_be_idiom: impl FnOnce(&[Bytes]) -> bool,
     find: impl FnOnce(&Handle) -> Result<Bytes, String> + Send + 'static,
 ) -> Result<Action, String> {
     let count = usize::try_from(integer(args[0])?).map_err(|_| "ERR Number of keys can't be negative")?;
     let (keys, args) = args[1..].split_at_checked(count).ok_or(TOO_FEW)?;
     let [key] = keys else { return Err(SEVERAL.to_owned()) };
-    if !strong.cover(key) {
-        return Err(std::format!(
-            "UNSUPPORTED a script needs a key that begins with {strong}, not '{}'",
-            quoted(key)
-        ));
-    }
+    let refusal = (!strong.cover(key)).then(|| {
+        std::format!("UNSUPPORTED a script needs a key that begins with {strong}, not '{}'", quoted(key))
+    });
     let (key, args) = (Bytes::new(key), owned(args));
+    if let Some(refusal) = refusal.as_ref().filter(|_| !may_be_idiom(&args)) {
+        return Err(refusal.clone());
+    }
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, move |node| {
         // `EVAL` caches its script before it waits for its turn, because a pipelined `EVALSHA` may not have to wait.
         let code = find(&node);
         async move {
             let code = code?;
+            if let Some(refusal) = refusal {
+                return Idiom::of(&code, &args).ok_or(refusal)?.run(&key, &node).await;
+            }
             let reply = change(&node, &key, None, |mut copy| {
                 let (code, args) = (code.clone(), args.clone());
                 node.run_script(move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy)))
