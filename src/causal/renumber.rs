@@ -160,6 +160,25 @@ mod tests {
     }
 
     #[test]
+    fn a_record_that_keeps_its_dot_cancels_a_count_under_either_dot() {
+        let add = |siblings: &mut Siblings, by| {
+            siblings
+                .edit(write(1, 2), &[Edit { field: None, update: Update::Count(by) }])
+                .expect("a counter");
+        };
+        let mut counter = Siblings::default();
+        add(&mut counter, 100);
+        let mut deleted = counter.clone();
+        deleted.put(Write { above: base_beyond_sweeps(1, 7), ..write(2, 1) }, None, None);
+        assert_eq!(deleted.renumbered().parts(), deleted.parts());
+        add(&mut counter, 1);
+        for mut merged in [counter.renumbered(), counter] {
+            merged.merge(&deleted.renumbered());
+            assert_eq!(merged.view(Holds::Leaf(Kind::Counter)), Some(View::Leaf(Leaf::Counter(1))));
+        }
+    }
+
+    #[test]
     fn a_retry_is_still_recognised_and_renumbering_twice_changes_nothing() {
         let id = RequestId::default();
         let mut siblings = holding("value", Write { id: Some(id), ..write(1, 2) });

@@ -52,7 +52,13 @@ impl<'a> Counter<'a> {
                         *held = (upto, counted);
                     }
                 }
-                PartContent::Cleared(cleared) => cleared.iter().for_each(|&cleared| counter.clear(cleared)),
+                PartContent::Cleared(all) => {
+                    all.iter().for_each(|&cleared| counter.clear(cleared));
+                    // Renumbering leaves such a record as it is, but gives the deleted parts new dots.
+                    if !part.dot.is_sweepable() {
+                        all.iter().for_each(|cleared| counter.clear(cleared.with_dot(Dot::renumbered)));
+                    }
+                }
                 PartContent::Member(_) | PartContent::Assigned(_) | PartContent::Expires(_) => {}
             }
         }

@@ -89,6 +89,14 @@ pub struct Cleared {
     pub total: i128,
 }
 
+impl Cleared {
+    /// Returns the same total for the part whose dot `change` has replaced.
+    pub(super) fn with_dot(self, change: impl Fn(Dot) -> Dot) -> Cleared {
+        let dot = change(Dot { actor: self.actor, counter: self.upto });
+        Cleared { actor: dot.actor, upto: dot.counter, ..self }
+    }
+}
+
 /// The type of a map field, or of a key that is not a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Kind {
@@ -136,11 +144,13 @@ impl TypedPart {
         Some(Dot { actor: self.dot.actor, counter: step.counter })
     }
 
-    /// Returns a copy in which `change` has been applied to every dot, including those in the content.
+    /// Returns a copy in which `change` has been applied to every dot, including those in the content. A part that
+    /// keeps its dot also keeps its content, because replicas compare only dots.
     pub(in crate::causal) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> TypedPart {
         let mut next = TypedPart { dot: change(self.dot), ..self.clone() };
         match &mut next.content {
-            PartContent::Counted(counted) if next.dot != self.dot => {
+            _ if next.dot == self.dot => {}
+            PartContent::Counted(counted) => {
                 for step in &mut counted.recent {
                     let changed = |counter| change(Dot { counter, ..self.dot }).counter;
                     step.counter = changed(step.counter);
@@ -150,10 +160,7 @@ impl TypedPart {
             PartContent::Cleared(all) => {
                 // A spare actor may have continued its count in a series that keeps its dots.
                 let kept: Vec<Cleared> = all.iter().copied().filter(|it| it.actor.is_spare()).collect();
-                for cleared in all.iter_mut() {
-                    let dot = change(Dot { actor: cleared.actor, counter: cleared.upto });
-                    (cleared.actor, cleared.upto) = (dot.actor, dot.counter);
-                }
+                all.iter_mut().for_each(|cleared| *cleared = cleared.with_dot(&change));
                 all.extend(kept);
                 all.order_by_key(|cleared| (cleared.actor, core::cmp::Reverse(cleared.upto)));
                 all.dedup_by_key(|cleared| cleared.actor);
@@ -237,7 +244,8 @@ mod tests {
         let cleared = |node, upto, total| Cleared { actor: actor(node), upto, total };
         let content =
             PartContent::Cleared(Vec::from([cleared(1, 4, 10), cleared(2, 5, 20), cleared(3, 6, 30)]));
-        let part = TypedPart { dot: Dot::default(), stamp: WallTime(1), field: None, content };
+        let dot = Dot { actor: actor(3), counter: 7 };
+        let part = TypedPart { dot, stamp: WallTime(1), field: None, content };
         let renamed =
             part.with_dots(|dot| if dot.actor == actor(3) { Dot { actor: actor(1), ..dot } } else { dot });
         assert_eq!(renamed.content, PartContent::Cleared(Vec::from([cleared(1, 6, 30), cleared(2, 5, 20)])));

@@ -239,11 +239,10 @@ impl Forwards {
         if !may_be_queued {
             ctx.note_absent(forward.to, forward.started);
         }
-        // During an outage, the recipient may be waiting for another replica, and later requests may depend on it.
+        // The recipient may be waiting for a replica that is down or overdue, and later requests may depend on it.
+        let is_out = |&node: &NodeId| node != forward.to && !ctx.is_prompt(node);
         let is_needed = ctx.is_in_doubt(forward.to)
-            && ctx.placement.is_some_and(|it| {
-                it.replicas(slot_of(&forward.request.key)).iter().any(|&node| !ctx.usable(node))
-            });
+            && ctx.placement.is_some_and(|it| it.replicas(slot_of(&forward.request.key)).iter().any(is_out));
         if (may_be_queued || is_needed) && ctx.responses.probed(forward.to) < Some(forward.started) {
             choose::probe(forward.to, &forward.request.key, ctx);
         }

@@ -341,12 +341,18 @@ fn a_replica_whose_disk_hangs_hands_writes_back() {
 
 #[test]
 fn a_late_coordinator_is_probed_only_during_an_outage() {
-    for (running, probes) in [(4, 0), (3, 1)] {
+    for (running, has_hung, probes) in [(4, false, 0), (3, false, 1), (4, true, 1)] {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(running));
         bench.placement = Bench::new(4).placement;
         let key = bench.key(false);
         begin(&mut coordinator, &mut bench, &key, put());
-        let op = op_of(&bench.sent()[0].1);
+        let (to, forward) = bench.sent().remove(0);
+        let other = bench.others(&key).into_iter().find(|&node| node != to).expect("another replica");
+        let (op, asked) = (op_of(&forward), bench.act(|_, ctx| ctx.now.mono));
+        bench.pass(Duration::from_millis(500));
+        if has_hung {
+            bench.act(|_, ctx| ctx.responses.writes.note_timeout(other, asked, ctx.now.mono));
+        }
         for _ in 0..2 {
             bench.pass(Duration::from_millis(100));
             bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));

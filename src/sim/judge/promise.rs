@@ -101,11 +101,11 @@ impl Places {
     }
 }
 
-/// Returns whether a member's configuration names a zone that is not in the layout yet.
-fn awaits_zone(world: &World) -> bool {
+/// Returns whether the configuration of one of the `replicas` names a zone that is not in the layout yet.
+fn awaits_zone(world: &World, replicas: &[NodeId]) -> bool {
     let differs = |member: &Member| {
         let host = host_of(member.node).and_then(|host| world.hosts().get(host));
-        host.is_some_and(|host| host.site().zone != member.site.zone)
+        replicas.contains(&member.node) && host.is_some_and(|host| host.site().zone != member.site.zone)
     };
     world.scenario().changes_layout()
         && newest_placement(world).is_some_and(|placement| placement.layout().members().iter().any(differs))
@@ -124,7 +124,7 @@ impl Promise {
         let asked = operation.node as usize - 1;
         let options = &scenario.clients[world.clients[operation.client as usize].group].options;
         // Client options have no effect on registers.
-        let places = match operation.is_strong || awaits_zone(world) {
+        let places = match operation.is_strong || awaits_zone(world, replicas) {
             true => Places::default(),
             false => {
                 let nodes: Vec<&Config> = world.hosts().iter().map(Host::config).collect();
