@@ -69,7 +69,7 @@ const FIRST_FANOUT: usize = 16;
 /// The number of watchers (members that watch this node) that receive this node's heartbeat in each gossip round. In a
 /// small cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
-/// A node that [cannot end a change](Cluster::awaits_silent_node) requests the layouts after one in this many gossip
+/// A node that [cannot end a change](plan::awaits_silent_node) requests the layouts after one in this many gossip
 /// messages.
 const ASK_ONE_IN: u64 = 16;
 

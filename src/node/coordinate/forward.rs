@@ -11,7 +11,7 @@
 //! again, and a [deadline](crate::node::forwarding).
 //!
 //! A replica that expects to miss the quorum *hands the write back* without applying it, and the sender tries another
-//! replica ([`choose`](crate::node::coordinate::choose)). If the sender has no better choice, it *insists*: it sends
+//! replica ([`choose`]). If the sender has no better choice, it *insists*: it sends
 //! the write with the highest hop count, which obliges the recipient to coordinate it if its disk permits.
 
 use alloc::boxed::Box;

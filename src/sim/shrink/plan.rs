@@ -163,7 +163,8 @@ impl Plan {
         groups.map(|group| list(group, "operations"))
     }
 
-    /// Returns whether any client group generates its operations instead of listing them (see [`load`]).
+    /// Returns whether any client group generates its operations instead of listing them (see
+    /// [`load`](super::load)).
     pub fn is_generated(&self) -> bool {
         let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
         groups.filter_map(Value::as_table).any(is_generated)
