@@ -106,6 +106,12 @@ def agree(command, theirs, ours):
     return normal(theirs, remark) == normal(ours, remark)
 
 
+def is_short(command, theirs, ours):
+    """Returns whether `SPOP` has ended early, as it does if a fault interrupts it after it has removed a member."""
+    are_lists = isinstance(ours, list) and isinstance(theirs, list)
+    return command[0] == "SPOP" and are_lists and set() < set(ours) < set(theirs)
+
+
 def begins(reply, *words):
     return isinstance(reply, Error) and reply.text.startswith(words)
 
@@ -151,6 +157,9 @@ class Runner:
                     theirs = next(expected)
                     if command[0].endswith("FLOAT") and isinstance(theirs, bytes) and len(theirs) > 17:
                         return None  # Redis rounds such sums
+                    if self.cluster.events and is_short(command, theirs, ours):
+                        self.totals["short"] += 1
+                        return None
                     if not agree(command, theirs, ours):
                         return "\n".join(transcript + [f"    but Redis replies {shown(theirs)[:200]}"])
             if how == "expire":

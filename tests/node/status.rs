@@ -18,7 +18,7 @@ use kvsim::quorum::tally::Level;
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
 use kvsim::real::host::outage::Outage;
-use kvsim::real::host::report::{is_refilling, slots_served};
+use kvsim::real::host::report::{is_cut_off, is_refilling, slots_served};
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -217,6 +217,21 @@ fn a_restarted_node_is_not_ready_until_it_hears_from_its_peers() {
     table.heal();
     table.advance(Duration::from_secs(2));
     assert_eq!(slots_served(table.nodes[&1].look(), NodeId(1)), u32::from(SLOTS));
+}
+
+#[test]
+fn a_node_is_cut_off_only_if_it_can_neither_read_nor_write() {
+    for (r, expected) in [(Level::Quorum, true), (Level::One, false)] {
+        let mut table = Table::new(3);
+        let mut config = table.crash(1);
+        config.consistency.r = r;
+        table.boot(config).expect("the node starts");
+        table.advance(A_WHILE);
+        assert!(!is_cut_off(table.nodes[&1].look(), NodeId(1)));
+        table.partition(&[1]);
+        table.advance(A_WHILE);
+        assert_eq!([1, 2].map(|node| is_cut_off(table.nodes[&node].look(), NodeId(node))), [expected, false]);
+    }
 }
 
 #[test]

@@ -126,6 +126,12 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
         };
         ranges.iter().all(|range| !first(range).contains(&format!(":{} ", ports[2]))).then_some(())
     });
+    assert!(leads(&mut a, ports[0]) && say(&mut a, "CLUSTER INFO").contains("cluster_state:ok"));
+
+    // The last node cannot tell whether its peers are down or its own network is at fault.
+    nodes[1].kill();
+    eventually("a map without the cut-off node", || (!leads(&mut a, ports[0])).then_some(()));
+    assert!(leads(&mut a, ports[1]) && say(&mut a, "CLUSTER INFO").contains("cluster_state:fail"));
 }
 
 fn rejected_commands_change_nothing(client: &mut Client) {

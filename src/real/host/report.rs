@@ -18,6 +18,7 @@ use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
 use crate::real::host::outage::Outage;
+use crate::ring::placement::Placement;
 use crate::ring::preference::stand_ins;
 use crate::storage::Statistics;
 
@@ -102,20 +103,37 @@ pub fn is_refilling(look: Look, status: &Status) -> bool {
 /// Returns the number of slots for which node `me` can serve requests.
 pub fn slots_served(look: Look, me: NodeId) -> u32 {
     let Some(placement) = look.placement().filter(|_| !look.duplicates().is_asking()) else { return 0 };
+    service(look, placement, me).filter(|&(_, both)| both == [true; 2]).map(|(slots, _)| slots).sum()
+}
+
+/// Returns whether node `me` reaches too few members to read or write any key at its default consistency level.
+pub fn is_cut_off(look: Look, me: NodeId) -> bool {
+    look.placement().is_some_and(|placement| {
+        placement.layout().nodes().any(|node| !look.reaches(node))
+            && service(look, placement, me).all(|(_, both)| both == [false; 2])
+    })
+}
+
+/// Returns the length of each run of slots, and whether node `me` can serve its reads and its writes.
+fn service<'a>(
+    look: Look<'a>,
+    placement: &'a Placement,
+    me: NodeId,
+) -> impl Iterator<Item = (u32, [bool; 2])> {
     let write = look.config().consistency;
     // A read has the same requirements as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };
     let zone = placement.member(me).map_or(&look.config().site.zone, |member| &member.site.zone);
     // Many slots have the same replicas, so the result is computed only once per replica set.
     let mut known = BTreeMap::new();
-    let served = placement.runs().filter(|run| {
+    placement.runs().map(move |run| {
         let slot = Slot(run.start);
-        *known.entry((placement.replicas(slot), placement.sets(slot))).or_insert_with(|| {
+        let both = *known.entry((placement.replicas(slot), placement.sets(slot))).or_insert_with(|| {
             let route = Route { placement, slot, zone };
-            [&read, &write].into_iter().all(|consistency| is_served(look, &route, consistency))
-        })
-    });
-    served.map(|run| run.len() as u32).sum()
+            [&read, &write].map(|consistency| is_served(look, &route, consistency))
+        });
+        (run.len() as u32, both)
+    })
 }
 
 /// Returns whether the live nodes can serve a request.

@@ -9,6 +9,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::sorted::OrderBy;
 use crate::base::time::Instant;
 use crate::node::look::Look;
+use crate::real::host::report::is_cut_off;
 use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,9 @@ pub struct Topology {
     pub me: NodeId,
     /// The layout version.
     pub epoch: u32,
+    /// Whether this node can serve no key. It then lists all other processes as responsive and its own as failed,
+    /// because a client may be able to reach the nodes that it cannot.
+    pub is_cut_off: bool,
     /// The members whose client addresses are known. Only one member per process is listed.
     pub members: Vec<ClientEnd>,
     /// The ranges of consecutive slots with the same replicas, in ascending order.
@@ -43,6 +47,8 @@ pub struct SlotRange {
 impl Topology {
     pub fn of(look: Look, now: Instant) -> Topology {
         let status = look.status();
+        let is_cut_off = is_cut_off(look, status.node);
+        let own = status.members.iter().find(|member| member.node == status.node).map(|me| &me.clients);
         let ends = status.members.iter().filter_map(|member| {
             let address = member.clients.as_ref()?.to_string();
             let (host, port) = address.rsplit_once(':')?;
@@ -50,7 +56,11 @@ impl Topology {
                 node: member.node,
                 host: host.trim_matches(['[', ']']).to_string(),
                 port: port.parse().ok()?,
-                responds: look.responds(member.node, now),
+                responds: if is_cut_off {
+                    Some(&member.clients) != own
+                } else {
+                    look.responds(member.node, now)
+                },
             })
         });
         let (members, places) = merged(ends.collect());
@@ -68,7 +78,7 @@ impl Topology {
         let runs = look.placement().into_iter().flat_map(Placement::runs);
         let ranges = ranges(runs.map(|run| (replicas(Slot(run.start)), run)));
         let me = places.get(&status.node).map_or(status.node, |&place| members[place].node);
-        Topology { me, epoch: status.layout, members, ranges }
+        Topology { me, epoch: status.layout, is_cut_off, members, ranges }
     }
 
     /// Returns the ranges whose first replica is `member`.

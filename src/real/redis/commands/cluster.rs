@@ -156,7 +156,8 @@ fn info(all: &Topology) -> String {
         ranges.map(|range| u32::from(range.last - range.first) + 1).sum::<u32>()
     };
     let assigned = count(&|_| true);
-    let served = count(&|range| range.replicas.first().is_some_and(|&place| all.members[place].responds));
+    let responds = |&place: &usize| !all.is_cut_off && all.members[place].responds;
+    let served = count(&|range| range.replicas.first().is_some_and(responds));
     let state = if served == u32::from(SLOTS) { "ok" } else { "fail" };
     let leaders = (0..all.members.len()).filter(|&place| all.led_by(place).next().is_some());
     let lines = [
@@ -181,7 +182,7 @@ mod tests {
     fn a_node_without_slots_is_known_but_does_not_add_to_the_size() {
         let end = |node| ClientEnd { node: NodeId(node), host: "host".into(), port: 6379, responds: true };
         let ranges = Vec::from([SlotRange { first: 0, last: SLOTS - 1, replicas: Vec::from([0]) }]);
-        let shown = info(&Topology { me: NodeId(1), epoch: 1, members: [1, 2].map(end).into(), ranges });
+        let shown = info(&Topology { members: [1, 2].map(end).into(), ranges, ..Topology::default() });
         assert!(shown.contains("cluster_known_nodes:2\r\ncluster_size:1\r\n"), "{shown}");
     }
 }

@@ -53,9 +53,10 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("SRANDMEMBER", -2, "readonly", ONE, srandmember),
     Spec::new("SPOP", -2, "write fast", ONE, spop).but(
-        "Concurrent clients on different nodes can get the same member, more often with a count above 10. If the \
-         outcome of a later step is unknown, the reply includes members that may still be in the set. If other \
-         clients take the chosen members first four times in a row, the command fails with `OVERLOADED`.",
+        "Concurrent clients on different nodes can get the same member, more often with a count above 10. If a \
+         later step fails, the reply is short. If that step's outcome is unknown, the reply includes members that \
+         may still be in the set. If other clients take the chosen members first four times in a row, the command \
+         fails with `OVERLOADED`.",
     ),
     Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
         "The member is briefly in both sets. If two nodes move it at once, it can end up in both targets, \
