@@ -174,42 +174,37 @@ impl Edits<'_> {
         removals: &Removals,
         found: &mut dyn FnMut(Finding),
     ) {
-        let mut added: SortedMap<&Bytes, Vec<&Edit>> = SortedMap::new();
-        for add in self.of_kind(Kind::Sadd).filter(|add| add.known(shown.clock, shown.end) != Known::No) {
-            added.entry(add.value.expect("a member")).or_default().push(add);
-        }
-        for member in members.iter().filter(|member| !added.contains_key(*member)) {
+        let is_known = |add: &&Edit| add.known(shown.clock, shown.end) != Known::No;
+        let is_added = |edits: &Vec<usize>| self.among(edits, Kind::Sadd).any(|add| is_known(&add));
+        for member in members.iter().filter(|member| !self.members.get(*member).is_some_and(is_added)) {
             let text = format!("{}, which was never added", member.escape_ascii());
             found(Finding::new("never-added", text));
         }
-        for (member, adds) in added {
-            let removes: Vec<&Edit> =
-                self.of_kind(Kind::Srem).filter(|edit| edit.value == Some(member)).collect();
-            let stays = |add: &&&Edit| {
+        let remembers = self.remembers();
+        for (member, edits) in &self.members {
+            let mut adds = self.among(edits, Kind::Sadd).filter(is_known);
+            let mut removes = self.among(edits, Kind::Srem);
+            let Some(first) = adds.clone().next() else { continue };
+            let stays = |add: &&Edit| {
                 removals.leave(add, shown) == Known::Yes
-                    && !removes.iter().any(|remove| remove.may_remove(add, shown.clock, shown.end))
+                    && !removes.clone().any(|remove| remove.may_remove(add, shown.clock, shown.end))
             };
             let member_text = member.escape_ascii();
-            match (members.contains(member), adds.iter().find(stays), adds.as_slice()) {
-                (false, Some(add), _) => {
+            if !members.contains(member) {
+                if let Some(add) = adds.find(stays) {
                     let text = format!("no {member_text}, although it was not removed: {}", add.first);
                     found(Finding::new("member-lost", text).by(add.first));
                 }
-                (true, ..) if adds.iter().all(|add| removals.leave(add, shown) == Known::No) => {
-                    let text = format!(
-                        "{member_text}, but its clock covers a delete that had seen {}",
-                        adds[0].first
-                    );
-                    found(Finding::new("member-returned", text).by(adds[0].first));
-                }
-                (true, _, [add]) if add.tries == 1 || (add.acknowledged.is_some() && self.remembers()) => {
-                    if let Some(remove) = removes.iter().find(|remove| remove.took_out(shown.clock)) {
-                        let text =
-                            format!("{member_text}, but its clock covers the removal: {}", remove.first);
-                        found(Finding::new("member-returned", text).by(remove.first));
-                    }
-                }
-                _ => {}
+            } else if adds.clone().all(|add| removals.leave(add, shown) == Known::No) {
+                let text =
+                    format!("{member_text}, but its clock covers a delete that had seen {}", first.first);
+                found(Finding::new("member-returned", text).by(first.first));
+            } else if adds.count() == 1
+                && (first.tries == 1 || first.acknowledged.is_some() && remembers)
+                && let Some(remove) = removes.find(|remove| remove.took_out(shown.clock))
+            {
+                let text = format!("{member_text}, but its clock covers the removal: {}", remove.first);
+                found(Finding::new("member-returned", text).by(remove.first));
             }
         }
     }

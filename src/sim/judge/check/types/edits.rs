@@ -17,6 +17,8 @@ use crate::sim::world::operation::{Class, End, Kind, Operation, number};
 pub struct Edit<'a> {
     pub kind: Kind,
     pub value: Option<&'a Bytes>,
+    /// The amount by which this edit increments a counter or a field.
+    pub step: i64,
     pub start: Instant,
     pub tries: u32,
     /// The acknowledged attempt, with its dot and its result.
@@ -41,6 +43,8 @@ pub enum Known {
 pub struct Edits<'a> {
     pub edits: Vec<Edit<'a>>,
     pub reads: Vec<&'a Operation>,
+    /// For each member of a set, the indices of the edits that add or remove it.
+    pub members: SortedMap<&'a Bytes, Vec<usize>>,
 }
 
 /// A value as observed by a reader.
@@ -70,12 +74,6 @@ impl<'a> Edit<'a> {
             Some(_) if self.tries == 1 => Known::No,
             _ => Known::Maybe,
         }
-    }
-
-    /// Returns the amount by which this edit increments a counter or a field.
-    pub fn step(&self) -> i64 {
-        let amount = self.value.and_then(|value| value.rsplit(|&byte| byte == b'=').next());
-        amount.and_then(number).unwrap_or(0)
     }
 
     /// Returns whether this removal of a member or field may have undone `add`, which inserted it.
@@ -114,9 +112,14 @@ impl<'a> Edits<'a> {
 
     fn begin(&mut self, first: &'a Operation) -> usize {
         let Operation { kind, start, ref value, .. } = *first;
+        let amount = value.as_ref().and_then(|value| value.rsplit(|&byte| byte == b'=').next());
+        if let (Kind::Sadd | Kind::Srem, Some(member)) = (kind, value) {
+            self.members.entry(member).or_default().push(self.edits.len());
+        }
         self.edits.push(Edit {
             kind,
             value: value.as_ref(),
+            step: amount.and_then(number).unwrap_or(0),
             start,
             tries: 0,
             acknowledged: None,
@@ -156,6 +159,11 @@ impl<'a> Edits<'a> {
 
     pub fn is_simple(&self) -> bool {
         self.edits.iter().all(|edit| matches!(edit.kind, Kind::Incr | Kind::Sadd | Kind::Srem | Kind::Delete))
+    }
+
+    /// Returns the edits of one kind among those at `indices`.
+    pub fn among(&self, indices: &[usize], kind: Kind) -> impl Iterator<Item = &Edit<'a>> + Clone {
+        indices.iter().map(|&at| &self.edits[at]).filter(move |edit| edit.kind == kind)
     }
 
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Edit<'a>> {

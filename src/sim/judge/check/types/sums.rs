@@ -34,12 +34,12 @@ impl Sums {
         let (mut sure, mut maybe) = (0, Vec::new());
         for step in steps {
             match known(step) {
-                Known::Yes => sure += step.step(),
-                Known::Maybe => maybe.push(step.step()),
+                Known::Yes => sure += step.step,
+                Known::Maybe => maybe.push(step.step),
                 Known::No => continue,
             }
             if step.is_forgotten {
-                maybe.extend(std::iter::repeat_n(step.step(), step.tries as usize - 1));
+                maybe.extend(std::iter::repeat_n(step.step, step.tries as usize - 1));
             }
         }
         let sum_of = |sign: i64| maybe.iter().filter(|step| step.signum() == sign).sum();
