@@ -192,6 +192,11 @@ impl Responses {
         self.reads.lag(node, now).max(self.writes.lag(node, now))
     }
 
+    /// Returns how long `node` took for its latest read or write, or zero if it has not responded recently.
+    pub fn latest(&self, node: NodeId, now: Instant) -> Duration {
+        self.reads.latest(node, now).max(self.writes.latest(node, now))
+    }
+
     /// Returns whether `node` is so far behind that it should not be the home of a register.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let is_behind = self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now);

@@ -24,6 +24,10 @@ use crate::quorum::need::{Knob, shortfall};
 use crate::quorum::tally::Level;
 use crate::ring::preference;
 
+/// The number of round trips that a forwarded change to a busy register may take. It waits for an earlier round, and
+/// needs two more whenever its home is outbid.
+const CHANGE_TRIPS: u64 = 8;
+
 /// Returns the first other replica, in preference order, that has not gone silent. If all have gone silent, falls back
 /// to the first replica that is due for a retry or, failing that, the first usable one. Replicas that lag or are
 /// overdue come last, followed only by those that have been `tried`.
@@ -60,6 +64,7 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     let overdue = probe_overdue(&replicas, key, ctx);
     // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
     let is_ordinary = !route.placement.is_strong(key);
+    let slow = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
     replicas.order_by_key(|&node| {
         let is_fetching = is_ordinary && ctx.view.standing(node).transfer.is_some();
         (
@@ -67,11 +72,20 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
             overdue.contains(&node),
             is_fetching,
             ctx.is_unreached(node),
-            ctx.responses.is_swamped(node, ctx.now.mono),
+            slow.contains(&node) || ctx.responses.is_swamped(node, ctx.now.mono),
         )
     });
     first_without_doubt(&replicas, key, ctx)
         .filter(|home| *home != ctx.me() && !(is_ordinary && tried.contains(home)))
+}
+
+/// Returns the `replicas` that are too slow to be the home of a register, even if they have never been any faster. If
+/// most replicas are slow, there are none, because each replica would otherwise choose itself.
+fn slow_minority(replicas: &[NodeId], ctx: &Context) -> PerReplica<NodeId> {
+    let limit = ctx.config.consistency.timeout.divided(CHANGE_TRIPS);
+    let took = |node| ctx.responses.latest(node, ctx.now.mono);
+    let fast = || replicas.iter().filter(|&&node| ctx.usable(node) && took(node) <= limit.divided(2)).count();
+    replicas.iter().copied().filter(|&node| took(node) > limit && fast() > replicas.len() / 2).collect()
 }
 
 /// Returns whether this node has to coordinate a write although it is not a replica, because no replica can.
@@ -208,6 +222,20 @@ mod tests {
             let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
             nearest(&route, key, &[], ctx).expect("a replica is usable")
         })
+    }
+
+    #[test]
+    fn a_slow_replica_is_no_home_only_if_most_replicas_are_much_faster() {
+        for (millis, expected) in [([251, 125, 900], 2), ([250, 1, 1], 0), ([251, 126, 126], 0)] {
+            let slow = Bench::new(5).act(|_, ctx| {
+                for (node, took) in (2..).zip(millis) {
+                    let started = ctx.now.mono;
+                    ctx.responses.writes.note(NodeId(node), started, started + Duration::from_millis(took));
+                }
+                slow_minority(&[1, 2, 3, 4, 5].map(NodeId), ctx).len()
+            });
+            assert_eq!(slow, expected, "{millis:?}");
+        }
     }
 
     #[test]
