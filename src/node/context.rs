@@ -374,14 +374,20 @@ impl<'a> Context<'a> {
         self.ops.next()
     }
 
+    /// Returns whether `node` is a member in another zone.
+    pub fn is_remote(&self, node: NodeId) -> bool {
+        self.placement.and_then(|it| it.member(node)).is_some_and(|member| member.site.zone != *self.zone())
+    }
+
     /// Returns how long to wait for the replicas of `slot`: the `usual` time, or longer if slow disks, distant zones
     /// or queues require it. Otherwise, stand-ins would keep replacing healthy replicas, and reads would miss writes.
     pub fn patience(&self, slot: Slot, usual: Duration) -> Duration {
         let Some(placement) = self.placement else { return usual };
-        let zone = self.zone();
-        let is_remote = |node| placement.member(node).is_some_and(|member| member.site.zone != *zone);
-        let remote =
-            placement.replicas(slot).iter().copied().filter(|&node| is_remote(node) && self.usable(node));
+        let remote = placement
+            .replicas(slot)
+            .iter()
+            .copied()
+            .filter(|&node| self.is_remote(node) && self.usable(node));
         let timeout = self.config.consistency.timeout;
         usual.max(self.queueing().min(prompt(timeout))).max(self.responses.least_patience(remote, timeout))
     }

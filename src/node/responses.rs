@@ -167,18 +167,21 @@ impl Responses {
     /// Returns the time that healthy replicas may need, of which the `remote` ones are in other zones. The median
     /// response time does not show it: only some reads wait for a sync, or take a second round trip for a full copy.
     pub fn least_patience(&self, remote: impl Iterator<Item = NodeId>, timeout: Duration) -> Duration {
-        let distance = |node| {
-            [self.reads.distance(node), self.writes.distance(node)].into_iter().filter(|it| it.0 > 0).min()
-        };
         let network = remote
-            .map(|node| distance(node).unwrap_or(DISTANCE_UNKNOWN))
+            .map(|node| self.distance(node).unwrap_or(DISTANCE_UNKNOWN))
             .max()
             .unwrap_or_default()
             .saturating_mul(ROUND_TRIPS);
         Duration(network.0.saturating_add(self.disk_patience().0)).min(timeout.divided(ROUND_TRIPS))
     }
 
-    fn disk_patience(&self) -> Duration {
+    /// Returns the fastest response time of `node` to any request, if one has been measured.
+    pub fn distance(&self, node: NodeId) -> Option<Duration> {
+        [self.reads.distance(node), self.writes.distance(node)].into_iter().filter(|it| it.0 > 0).min()
+    }
+
+    /// Returns the time that a healthy replica may spend on its syncs.
+    pub fn disk_patience(&self) -> Duration {
         self.usual_sync.saturating_mul(SYNCS)
     }
 

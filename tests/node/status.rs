@@ -235,6 +235,18 @@ fn a_node_is_cut_off_only_if_it_can_neither_read_nor_write() {
 }
 
 #[test]
+fn a_node_that_can_serve_only_strong_keys_is_not_cut_off() {
+    let mut table = Table::new(3);
+    let mut config = table.crash(1);
+    (config.consistency.r, config.consistency.w) = (Level::All, Level::All);
+    table.boot(config).expect("the node starts");
+    table.partition(&[3]);
+    table.advance(A_WHILE);
+    let look = table.nodes[&1].look();
+    assert!(slots_served(look, NodeId(1)) == 0 && !is_cut_off(look, NodeId(1)));
+}
+
+#[test]
 fn clients_are_steered_away_from_a_member_that_receives_nothing() {
     let mut table = Table::new(3);
     table.cut.extend([(1, 3), (2, 3)]);

@@ -130,8 +130,12 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
 
     // The last node cannot tell whether its peers are down or its own network is at fault.
     nodes[1].kill();
-    eventually("a map without the cut-off node", || (!leads(&mut a, ports[0])).then_some(()));
-    assert!(leads(&mut a, ports[1]) && say(&mut a, "CLUSTER INFO").contains("cluster_state:fail"));
+    eventually("the node to give up", || {
+        say(&mut a, "CLUSTER INFO").contains("cluster_state:fail").then_some(())
+    });
+    let map = say(&mut a, "CLUSTER SLOTS");
+    assert!(map.starts_with(&format!("[[:0 :0 [127.0.0.1 :{} ", ports[0])), "{map}");
+    assert_eq!(map.matches(&format!(":{} ", ports[0])).count(), 1, "it should keep only one slot");
 }
 
 fn rejected_commands_change_nothing(client: &mut Client) {
@@ -187,16 +191,16 @@ fn a_cache_script_runs_on_an_ordinary_key(a: &mut Client, b: &mut Client) {
     let script = "redis.call('HSET',KEYS[1],'data',ARGV[4])\nif\nARGV[3]~='-1'\nthen\n\
                   redis.call('EXPIRE',KEYS[1],ARGV[3])\nend\nreturn\n1";
     let hash = say(a, &format!("SCRIPT LOAD {script}"));
-    check(a, &[(&format!("EVAL {script} 1 entry 0 0 -1 old"), ":1")]);
+    check(a, &[(&format!("EVAL {script} 1 entry -1 0 -1 old"), ":1")]);
     check(b, &[("HGET entry data", "old"), ("TTL entry", ":-1")]);
-    check(a, &[(&format!("EVALSHA {hash} 1 entry 0 0 900 new"), ":1")]);
+    check(a, &[(&format!("EVALSHA {hash} 1 entry -1 0 900 new"), ":1")]);
     check(
         b,
         &[("HGET entry data", "new"), ("PERSIST entry", ":1"), ("DEL entry", ":1"), ("SET entry v", "OK")],
     );
-    check(a, &[(&format!("EVALSHA {hash} 1 entry 0 0 900 new"), WRONG_TYPE), ("TTL entry", ":-1")]);
+    check(a, &[(&format!("EVALSHA {hash} 1 entry -1 0 900 new"), WRONG_TYPE), ("TTL entry", ":-1")]);
     let other = say(a, "SCRIPT LOAD return(1)");
-    assert!(say(a, &format!("EVALSHA {other} 1 entry 0 0 900 new")).starts_with("-UNSUPPORTED"));
+    assert!(say(a, &format!("EVALSHA {other} 1 entry -1 0 900 new")).starts_with("-UNSUPPORTED"));
     check(a, &[("DEL entry", ":1")]);
 }
 

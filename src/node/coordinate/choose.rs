@@ -79,11 +79,13 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
         .filter(|home| *home != ctx.me() && !(is_ordinary && tried.contains(home)))
 }
 
-/// Returns the `replicas` that are too slow to be the home of a register, even if they have never been any faster. If
-/// most replicas are slow, there are none, because each replica would otherwise choose itself.
+/// Returns the `replicas` that are too slow to be the home of a register. Within a zone, it does not matter whether
+/// they have ever been faster. If most replicas are slow, there are none, because each would otherwise choose itself.
 fn slow_minority(replicas: &[NodeId], ctx: &Context) -> PerReplica<NodeId> {
-    let limit = ctx.config.consistency.timeout.divided(CHANGE_TRIPS);
-    let took = |node| ctx.responses.latest(node, ctx.now.mono);
+    let limit = ctx.config.consistency.timeout.divided(CHANGE_TRIPS).max(ctx.responses.disk_patience());
+    // A distant home would keep choosing itself, and duel with the nodes that avoid it.
+    let distance = |node| ctx.responses.distance(node).filter(|_| ctx.is_remote(node)).unwrap_or_default();
+    let took = |node| Duration(ctx.responses.latest(node, ctx.now.mono).0.saturating_sub(distance(node).0));
     let fast = || replicas.iter().filter(|&&node| ctx.usable(node) && took(node) <= limit.divided(2)).count();
     replicas.iter().copied().filter(|&node| took(node) > limit && fast() > replicas.len() / 2).collect()
 }

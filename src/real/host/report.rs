@@ -106,10 +106,13 @@ pub fn slots_served(look: Look, me: NodeId) -> u32 {
     service(look, placement, me).filter(|&(_, both)| both == [true; 2]).map(|(slots, _)| slots).sum()
 }
 
-/// Returns whether node `me` reaches too few members to read or write any key at its default consistency level.
+/// Returns whether node `me` reaches too few members for any strong key, and for any other key at its default
+/// consistency level.
 pub fn is_cut_off(look: Look, me: NodeId) -> bool {
     look.placement().is_some_and(|placement| {
-        placement.layout().nodes().any(|node| !look.reaches(node))
+        let is_majority =
+            |set: &[NodeId]| set.iter().filter(|&&node| look.reaches(node)).count() > set.len() / 2;
+        !placement.runs().any(|run| is_majority(placement.replicas(Slot(run.start))))
             && service(look, placement, me).all(|(_, both)| both == [false; 2])
     })
 }

@@ -17,7 +17,7 @@ pub struct Topology {
     pub me: NodeId,
     /// The layout version.
     pub epoch: u32,
-    /// Whether this node can serve no key. It then lists all other processes as responsive and its own as failed,
+    /// Whether this node can serve no key. It then lists all members as responsive and itself as the last replica,
     /// because a client may be able to reach the nodes that it cannot.
     pub is_cut_off: bool,
     /// The members whose client addresses are known. Only one member per process is listed.
@@ -48,7 +48,6 @@ impl Topology {
     pub fn of(look: Look, now: Instant) -> Topology {
         let status = look.status();
         let is_cut_off = is_cut_off(look, status.node);
-        let own = status.members.iter().find(|member| member.node == status.node).map(|me| &me.clients);
         let ends = status.members.iter().filter_map(|member| {
             let address = member.clients.as_ref()?.to_string();
             let (host, port) = address.rsplit_once(':')?;
@@ -56,14 +55,12 @@ impl Topology {
                 node: member.node,
                 host: host.trim_matches(['[', ']']).to_string(),
                 port: port.parse().ok()?,
-                responds: if is_cut_off {
-                    Some(&member.clients) != own
-                } else {
-                    look.responds(member.node, now)
-                },
+                responds: is_cut_off || look.responds(member.node, now),
             })
         });
         let (members, places) = merged(ends.collect());
+        let own = places.get(&status.node).copied();
+        let avoided = own.filter(|_| is_cut_off);
         let replicas = |slot| {
             let place = |node: &NodeId| places.get(node).copied();
             let mut replicas: Vec<usize> = look.replicas_of(slot).iter().filter_map(place).collect();
@@ -71,13 +68,16 @@ impl Topology {
             let mut listed = BTreeSet::new();
             replicas.retain(|&place| listed.insert(place));
             // The sort is stable, so clients return to their original replica once it responds again.
-            replicas.order_by_key(|&place| !members[place].responds);
+            replicas.order_by_key(|&place| !members[place].responds || Some(place) == avoided);
             replicas
         };
         // Some clients ask for the topology on every web request, so the work is done per run instead of per slot.
         let runs = look.placement().into_iter().flat_map(Placement::runs);
-        let ranges = ranges(runs.map(|run| (replicas(Slot(run.start)), run)));
-        let me = places.get(&status.node).map_or(status.node, |&place| members[place].node);
+        let mut ranges = ranges(runs.map(|run| (replicas(Slot(run.start)), run)));
+        if let Some(place) = avoided {
+            keep_one_slot(&mut ranges, place);
+        }
+        let me = own.map_or(status.node, |place| members[place].node);
         Topology { me, epoch: status.layout, is_cut_off, members, ranges }
     }
 
@@ -116,9 +116,35 @@ fn ranges(runs: impl Iterator<Item = (Vec<usize>, Range<u16>)>) -> Vec<SlotRange
     ranges
 }
 
+/// Makes `member` the first replica of one slot. Clients forget a node without slots, although it may turn out to be
+/// the only survivor.
+fn keep_one_slot(ranges: &mut Vec<SlotRange>, member: usize) {
+    let Some(at) = ranges.iter().position(|range| range.replicas.contains(&member)) else { return };
+    let range = &mut ranges[at];
+    let rest = SlotRange { first: range.first + 1, ..range.clone() };
+    range.last = range.first;
+    range.replicas.order_by_key(|&place| place != member);
+    if rest.first <= rest.last {
+        ranges.insert(at + 1, rest);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cut_off_node_keeps_the_first_of_its_slots() {
+        let range = |first, last, replicas: [usize; 2]| SlotRange { first, last, replicas: replicas.into() };
+        for (last, rest) in [(4, None), (5, Some(range(5, 5, [1, 0])))] {
+            let mut ranges = Vec::from([range(0, 3, [1, 2]), range(4, last, [1, 0])]);
+            keep_one_slot(&mut ranges, 0);
+            assert_eq!(
+                ranges,
+                Vec::from_iter([range(0, 3, [1, 2]), range(4, 4, [0, 1])].into_iter().chain(rest))
+            );
+        }
+    }
 
     #[test]
     fn consecutive_slots_with_the_same_replicas_form_a_range() {

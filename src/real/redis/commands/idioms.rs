@@ -20,6 +20,8 @@ const INCREMENT_EXISTING: &str = "local exists = redis.call('EXISTS', KEYS[1]) i
                                   return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end";
 /// The index of the argument that holds a cache entry's lifetime in seconds, or -1.
 const LIFETIME: usize = 2;
+/// An entry's first argument is -1 or an absolute expiry time in .NET ticks. This is the start of 1970.
+const TICKS_MIN: i64 = 621_355_968_000_000_000;
 /// Each field is a copy of an argument, so a long script could otherwise multiply a request's size.
 const FIELDS_MAX: usize = 8;
 
@@ -69,9 +71,12 @@ impl Idiom {
     }
 }
 
-/// Returns whether a script with these arguments may turn out to write a cache entry.
+/// Returns whether a script with these arguments may turn out to write a cache entry. The test is narrow, because
+/// `EVALSHA` refuses such a script too late to abort a transaction.
 pub fn fit_an_entry(args: &[Bytes]) -> bool {
-    args.len() > LIFETIME + 1 && integer(&args[LIFETIME]).is_ok()
+    args.len() > LIFETIME + 1
+        && integer(&args[0]).is_ok_and(|end| end == -1 || end >= TICKS_MIN)
+        && integer(&args[LIFETIME]).is_ok()
 }
 
 /// Removes all white space, except within strings.
@@ -109,14 +114,20 @@ mod tests {
                           if ARGV[3] ~= '-1' then redis.call('EXPIRE', KEYS[1], ARGV[3]) end return 1";
 
     fn idiom(code: &str) -> Option<Idiom> {
-        Idiom::of(code.as_bytes(), &["x", "y", "60", "z"].map(Bytes::from))
+        Idiom::of(code.as_bytes(), &["-1", "y", "60", "z"].map(Bytes::from))
     }
 
     #[test]
     fn an_entry_takes_its_values_from_the_arguments() {
-        let pairs = ["a", "x", "b", "z"].map(Bytes::from).into();
+        let pairs = ["a", "-1", "b", "z"].map(Bytes::from).into();
         assert_eq!(idiom(SCRIPT), Some(Idiom::Entry { pairs, lifetime: "60".into() }));
         assert_eq!(idiom(&SCRIPT.replace("HSET", "HMSET")), idiom(SCRIPT));
+    }
+
+    #[test]
+    fn the_arguments_of_a_rate_limiter_do_not_fit_an_entry() {
+        let fits = |first| fit_an_entry(&[first, "1", "60", "5"].map(Bytes::from));
+        assert_eq!(["-1", "639400000000000000", "1799000000000"].map(fits), [true, true, false]);
     }
 
     #[test]

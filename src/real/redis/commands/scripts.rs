@@ -23,7 +23,8 @@ use crate::real::redis::word::{integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
 const ONE_KEY: &str = "A script can run only string commands on one key, which must begin with `strong:`. It \
-                       runs as a single change to that key. Errors do not include the script's hash.";
+                       runs as a single change to that key. Errors do not include the script's hash. A few scripts of \
+                       cache libraries also work on ordinary keys, as separate commands.";
 
 pub const TABLE: &[Spec] = &[
     Spec::strong("EVAL", -3, "write noscript movablekeys", NONE, |args, strong| {
