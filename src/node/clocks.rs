@@ -226,7 +226,7 @@ impl PeerClocks {
             let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
             // The peers that still reply can uphold the established time while the others are down.
             established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
-                || votes >= votes_needed(view, config)
+                || votes >= self.votes_needed(view, config)
         };
         // The shortest round trip gives the most precise time.
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
@@ -236,6 +236,23 @@ impl PeerClocks {
         let reached = self.replies.iter().map(|reply| reply.if_read_at(reply.arrived.mono, now));
         let latest = reached.chain(self.shared.map(|shared| without_jump(shared, now))).max();
         self.shared = latest.map(|latest| Now { wall: latest.min(own.wall), ..now });
+    }
+
+    /// Returns how many peers can outvote this node: a majority of the machines, or a full sample of a large cluster.
+    /// A machine that is down and has not voted does not count. A replacement would otherwise need its predecessor.
+    fn votes_needed(&self, view: &ClusterView, config: &Config) -> usize {
+        let mut machines = Vec::from([&config.site]);
+        for (card, is_up) in view.members() {
+            let votes = is_up || self.replies.iter().any(|reply| reply.from == card.node);
+            if votes
+                && card.node != view.own_news().card.node
+                && machines.len() < 2 * PEERS_MAX
+                && !machines.iter().any(|site| site.shares_host(&card.site))
+            {
+                machines.push(&card.site);
+            }
+        }
+        (machines.len() / 2 + 1).clamp(2, PEERS_MAX)
     }
 
     pub fn correction(&self) -> Option<ClockCorrection> {
@@ -266,12 +283,12 @@ impl PeerClocks {
             || now.wall.0.saturating_sub(self.median(now).0) > HARMFUL_LEAD.max(config.clock_skew_max).0
     }
 
-    /// Returns whether the clock of `peer` is known to be so far ahead that the peer may refuse to delete expired keys.
-    /// Half the harmful lead is enough, because the peer judges by a median of its own.
-    pub fn is_peer_ahead(&self, peer: NodeId, config: &Config, now: Now) -> bool {
-        let lead = |reply: &TimeReply| reply.closest(now).0.saturating_sub(self.median(now).0);
+    /// Returns whether the clock of `peer` is known to be so wrong that the peer may delete expired keys late or not
+    /// at all. Half the harmful lead is enough, because the peer judges by a median of its own.
+    pub fn is_peer_wrong(&self, peer: NodeId, config: &Config, now: Now) -> bool {
+        let error = |reply: &TimeReply| reply.closest(now).0.abs_diff(self.median(now).0);
         let limit = HARMFUL_LEAD.max(config.clock_skew_max).divided(2);
-        self.replies.iter().any(|reply| reply.from == peer && lead(reply) > limit.0)
+        self.replies.iter().any(|reply| reply.from == peer && error(reply) > limit.0)
     }
 
     fn has_enough(&self, view: &ClusterView) -> bool {
@@ -288,17 +305,6 @@ impl PeerClocks {
     pub fn is_newly_wrong(&self) -> bool {
         self.wrong_for == CONFIRMED_AFTER
     }
-}
-
-/// Returns how many peers can outvote this node: a majority of all machines, or a full sample of a large cluster.
-fn votes_needed(view: &ClusterView, config: &Config) -> usize {
-    let (members, mut machines) = (view.members(), Vec::from([&config.site]));
-    for (card, _) in members.iter().filter(|(card, _)| card.node != view.own_news().card.node) {
-        if machines.len() < 2 * PEERS_MAX && !machines.iter().any(|site| site.shares_host(&card.site)) {
-            machines.push(&card.site);
-        }
-    }
-    (machines.len() / 2 + 1).clamp(2, PEERS_MAX)
 }
 
 /// Returns whether `node` is a peer that understands the question and has a clock of its own.
@@ -350,7 +356,9 @@ mod tests {
         for times in [&[100][..], &[100, 200], &[100, 500], &[501, 502]] {
             assert_eq!(time(times), 510, "{times:?}");
         }
-        let needed = [1, 3, 4, 7, 30].map(Bench::new).map(|it| votes_needed(&it.view, &it.shared.config));
+        let needed = [1, 3, 4, 7, 30]
+            .map(Bench::new)
+            .map(|it| PeerClocks::default().votes_needed(&it.view, &it.shared.config));
         assert_eq!(needed, [2, 2, 3, 4, 6]);
     }
 
@@ -405,13 +413,11 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_ahead_only_if_it_leads_the_median() {
+    fn a_peer_is_wrong_only_if_it_is_far_from_the_median() {
         let config = Bench::new(3).shared.config;
-        let is_ahead = |times: [u64; 2]| told(&times, 1).is_peer_ahead(NodeId(2), &config, at(12, 500));
-        assert_eq!(
-            [[560, 500], [510, 500], [500, 560], [560, 560]].map(is_ahead),
-            [true, false, false, false]
-        );
+        let is_wrong = |times: [u64; 2]| told(&times, 1).is_peer_wrong(NodeId(2), &config, at(12, 500));
+        assert_eq!([[560, 500], [440, 500]].map(is_wrong), [true; 2]);
+        assert_eq!([[510, 500], [500, 560], [560, 560], [440, 440]].map(is_wrong), [false; 4]);
     }
 
     #[test]

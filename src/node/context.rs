@@ -172,8 +172,18 @@ impl<'a> Context<'a> {
     /// Returns whether `node` responds or has only just fallen silent. A request that cannot succeed without such a
     /// node waits for it.
     pub fn may_respond(&self, node: NodeId) -> bool {
-        let is_stopping = || self.responses.is_stopping(node, self.view.generation(node));
-        self.responds(node) || self.is_prompt(node) && !is_stopping()
+        self.responds(node) || self.is_prompt(node) && !self.is_stopping(node)
+    }
+
+    /// Returns whether `node` has been given up for good. Its successor usually has the same address and gets each
+    /// write anyway, so a frame or a hint for `node` would only slow the successor's transfer down.
+    pub fn is_gone(&self, node: NodeId) -> bool {
+        self.placement.is_some_and(|placement| placement.layout().is_lost(node)) && !self.usable(node)
+    }
+
+    /// Returns whether `node` has announced its shutdown.
+    pub fn is_stopping(&self, node: NodeId) -> bool {
+        self.responses.is_stopping(node, self.view.generation(node))
     }
 
     /// Returns whether `node` is usable and not overdue.

@@ -95,7 +95,9 @@ impl ExpiredKeys {
             return Vec::new();
         }
         let room = self.window(ctx).saturating_sub(self.open.len());
-        if room == 0 || self.pass.is_none() && !self.open.is_empty() || replica.store.engine.is_full() {
+        // A former member keeps its data, but never has a turn to delete any.
+        let may_begin = self.open.is_empty() && ctx.placement.is_none_or(|it| it.member(ctx.me()).is_some());
+        if room == 0 || self.pass.is_none() && !may_begin || replica.store.engine.is_full() {
             return Vec::new();
         }
         let mut pass = self.pass.take().unwrap_or_else(|| self.next_pass(replica, ctx));
@@ -327,7 +329,7 @@ fn usual_time(key: &Bytes, ctx: &Context) -> Duration {
 fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
     // Turns only save work, so it is safe to pass over a replica that turns out to trust its clock.
-    let can_delete = |node| ctx.responds(node) && !ctx.clocks.is_peer_ahead(node, ctx.config, ctx.now);
+    let can_delete = |node| ctx.responds(node) && !ctx.clocks.is_peer_wrong(node, ctx.config, ctx.now);
     let rank = replicas.iter().filter(|&&node| can_delete(node)).position(|&node| node == ctx.me());
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }

@@ -95,7 +95,8 @@ pub fn keepers_where(
     let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && ctx.responds(*node));
     // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
     // cluster, and a write that the other replicas have missed has left hints for those replicas too.
-    let (dead, mut asked) = (only_dead_replica(placement, slot, ctx), 0);
+    let dead = only_dead_replica(placement, slot, ctx).filter(|_| placement.sets(slot).is_none());
+    let mut asked = 0;
     let keepers = keepers.filter(|&node| {
         asked += 1;
         asked <= KEEPERS_OF_ONE || replicas.iter().any(|&it| Some(it) != dead && known.keeps(node, it))
@@ -108,10 +109,12 @@ pub fn has_news(keeper: NodeId, placement: &Placement, slot: Slot, ctx: &Context
     placement.replicas(slot).iter().any(|&node| ctx.responds(node) && ctx.view.keepers().keeps(keeper, node))
 }
 
-/// Returns the unusable replica of `slot` if all the others respond and form a majority.
+/// Returns the unusable replica of `slot` if all the others respond and form a majority of each replica set.
 pub fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
     let replicas = placement.replicas(slot);
     let mut absent = replicas.iter().copied().filter(|&node| !ctx.responds(node));
     let dead = absent.next().filter(|&node| !ctx.usable(node))?;
-    (absent.next().is_none() && replicas.len() > 2 && !placement.history().is_changing()).then_some(dead)
+    let are_many =
+        placement.sets(slot).map_or(replicas.len() > 2, |sets| sets.iter().all(|set| set.count_ones() > 2));
+    (absent.next().is_none() && are_many).then_some(dead)
 }

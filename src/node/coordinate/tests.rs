@@ -307,6 +307,28 @@ fn a_write_asks_only_as_many_stand_ins_as_its_quorum_needs() {
     assert_eq!(bench.sent().iter().filter(|(_, sent)| matches!(sent, Message::Hint { .. })).count(), 1);
 }
 
+#[test]
+fn a_silent_node_stands_in_only_for_a_write_that_would_fail_otherwise() {
+    let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(4));
+    let key = bench.key(true);
+    let others = bench.others(&key);
+    let silent = (2..=4).map(NodeId).find(|node| !others.contains(node)).expect("one node is no replica");
+    bench.act(|_, ctx| ctx.note_absent(silent, ctx.now.mono));
+    bench.pass(Consistency::default().timeout);
+    begin(&mut coordinator, &mut bench, &key, put());
+    let op = op_of(&bench.sent()[0].1);
+    bench.act(|replica, ctx| coordinator.on_stored(op, ctx.me(), Some(Ack::OnDisk), None, replica, ctx));
+    bench.act(|replica, ctx| coordinator.on_stored(op, others[0], None, None, replica, ctx));
+    assert_eq!(bench.sent(), []);
+    bench.act(|replica, ctx| coordinator.on_stored(op, others[1], None, None, replica, ctx));
+    let sent = bench.sent();
+    assert!(matches!(sent[..], [(to, Message::Hint { .. })] if to == silent), "{sent:?}");
+    assert_eq!(outcomes(&mut bench), []);
+    bench.pass(Duration::from_millis(200));
+    bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
+    assert!(matches!(outcomes(&mut bench)[..], [Outcome::Unknown { .. }]), "it gets only one chance");
+}
+
 fn forward(coordinator: &mut Coordinator, bench: &mut Bench, op: u64, life: Generation) -> Vec<Message> {
     let (key, options) = (bench.key(true), Options::from(Consistency::default()));
     let request = Request { key, command: put(), options, id: None };

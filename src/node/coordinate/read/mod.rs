@@ -351,7 +351,8 @@ impl Reads {
         let Some(read) = self.open.get_mut(&op) else { return };
         let Some(goal) = &mut read.goal else { return };
         if ack.is_none() && read.consistency.sloppy && !read.replied && goal.unstored().any(|it| it == node) {
-            if !ctx.view.standing(node).load.has_space() {
+            // This node's own standing is up to a gossip round old.
+            if !ctx.view.standing(node).load.has_space() || node == ctx.me() && replica.is_out_of_space() {
                 read.tally.full(node);
             }
             read.tally.stalled(node);

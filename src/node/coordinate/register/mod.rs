@@ -527,7 +527,7 @@ impl Registers {
         for node in round.poll.waits_for().into_iter().filter(|&node| node != me) {
             ctx.note_absent(node, round.asked);
         }
-        queries(&key, round).for_each(|(node, query)| ctx.resend(node, query));
+        queries(&key, round, ctx).for_each(|(node, query)| ctx.resend(node, query));
         let waited = ctx.now.mono.since(round.asked).max(round.write_patience(ctx));
         round.late = ctx.wait_again(op, waited);
         self.advance(&key, true, replica, ctx);
@@ -621,14 +621,20 @@ fn poll(key: &[u8], ctx: &Context) -> Result<Poll, Rejection> {
 
 /// Sends a round's query to the replicas that have not replied yet.
 fn send(key: &Bytes, round: &Round, ctx: &mut Context) {
-    queries(key, round).for_each(|(node, query)| ctx.send(node, query));
+    queries(key, round, ctx).for_each(|(node, query)| ctx.send(node, query));
 }
 
-fn queries(key: &Bytes, round: &Round) -> impl Iterator<Item = (NodeId, Message)> {
+fn queries<'a>(
+    key: &'a Bytes,
+    round: &'a Round,
+    ctx: &Context,
+) -> impl Iterator<Item = (NodeId, Message)> + use<'a> {
     let (op, ask) = (round.question, round.ask());
     let query =
         move |node| Some((node, Message::Register { op, key: key.clone(), ask: Box::new(ask.clone()?) }));
-    round.poll.waits_for().into_iter().filter_map(query)
+    let mut recipients = round.poll.waits_for();
+    recipients.retain(|&mut node| !ctx.is_gone(node));
+    recipients.into_iter().filter_map(query)
 }
 
 /// Cancels a task's deadline timer and sends its outcome.

@@ -20,7 +20,7 @@ use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::responses::Absence;
-use crate::quorum::write::Ack;
+use crate::quorum::write::{Ack, WriteTally};
 use crate::ring::preference::next_stand_in;
 
 /// Sends a write to every replica and to a stand-in for each unresponsive replica.
@@ -29,11 +29,14 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     let (slot, me, counting) = (write.slot, ctx.me(), write.tally.counting());
     let responds = |node| if counting.sloppy { ctx.responds(node) } else { ctx.usable(node) };
     let replicas = placement.replicas(slot).iter().copied();
-    let absent = dead_first(
+    let mut absent = dead_first(
         replicas.clone().filter(|&node| !responds(node)),
         |node| write.tally.seat_counts(node),
         ctx,
     );
+    if let Some(at) = absent.iter().position(|&node| ctx.is_gone(node) && write.tally.can_spare(node)) {
+        write.tally.excuse(absent.remove(at));
+    }
     let mut standing = stand_ins(placement, slot, absent, ctx);
     // This node may have started the write as a stand-in and since become a replica, in which case it stores the
     // write like any other replica.
@@ -55,8 +58,10 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     // cheap.
     let early = counting.least == Ack::InMemory;
     for node in replicas.filter(|&node| node != me || write.source == Source::Hints) {
-        let (key, siblings) = (write.key.clone(), write.siblings.clone());
-        ctx.send(node, Message::Store { op, key, siblings, early });
+        if !ctx.is_gone(node) {
+            let (key, siblings) = (write.key.clone(), write.siblings.clone());
+            ctx.send(node, Message::Store { op, key, siblings, early });
+        }
     }
     pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
     if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
@@ -119,12 +124,29 @@ pub fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Con
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
     let next = guest.or_else(|| further_stand_in(placement, write.slot, write.tally.seated(), ctx));
-    if let Some(node) = next {
-        ctx.fact(Fact::PassedOver);
-        write.tally.stand_in(node, target);
-        write.send_hint(node, target, op, ctx);
-    } else if let Some(node) = write.tally.move_stand_in(target, |node| ctx.may_respond(node)) {
-        ctx.fact(Fact::StandInMoved);
+    let mut seated = fill_seat(target, next, |node| ctx.may_respond(node), &mut write.tally);
+    if seated.is_none() && write.tally.is_hopeless() {
+        // The write has nothing to lose, and a healthy node seems silent while a write that was forwarded to it waits.
+        let is_up = |node| ctx.usable(node) && !ctx.is_stopping(node);
+        let next = next_stand_in(placement, write.slot, is_up, write.tally.seated());
+        seated = fill_seat(target, next, is_up, &mut write.tally);
+    }
+    if let Some((node, fact)) = seated {
+        ctx.fact(fact);
         write.send_hint(node, target, op, ctx);
     }
+}
+
+/// Gives the seat of `target` to the `next` stand-in or, if there is none, to one that the write can spare elsewhere.
+fn fill_seat(
+    target: NodeId,
+    next: Option<NodeId>,
+    may_respond: impl Fn(NodeId) -> bool,
+    tally: &mut WriteTally,
+) -> Option<(NodeId, Fact)> {
+    let Some(node) = next else {
+        return tally.move_stand_in(target, may_respond).map(|node| (node, Fact::StandInMoved));
+    };
+    tally.stand_in(node, target);
+    Some((node, Fact::PassedOver))
 }
