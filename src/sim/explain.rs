@@ -19,6 +19,8 @@ pub mod diagram;
 pub mod drawing;
 pub mod explanation;
 mod files;
+mod legend;
+mod moves;
 pub mod narrative;
 pub mod needed;
 pub mod outage;

@@ -223,7 +223,7 @@ fn a_failure_in_a_healed_copy_is_reported_with_an_address_in_that_copy() {
 #[test]
 fn a_failure_in_the_final_data_is_dated_at_the_end_and_names_the_replicas() {
     for (name, fault) in [
-        ("founder-dies-as-a-member-yields", "more not shown"),
+        ("founder-dies-as-a-member-yields", "faults not shown"),
         ("both-layout-files-lost-beside-an-old-copy", "restore"),
     ] {
         let page = out(&kvsim(["run", name]));

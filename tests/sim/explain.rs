@@ -457,6 +457,17 @@ fn an_explanation_admits_that_a_change_may_only_hide_the_failure() {
     assert!(text(&nearest["text"]).contains("may only hide the failure"), "{nearest}");
 }
 
+#[test]
+fn an_explanation_tells_that_a_node_has_taken_the_address_of_another() {
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/sim-results/regressions/newcomer-takes-a-recycled-address.toml"
+    );
+    let told =
+        out(&kvsim(["explain", path, "--time", "1ms"])).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(told.contains("at a former address of n3"), "{told}");
+}
+
 /// The expectation also fails without any one of the requests, but not in the same way.
 #[test]
 fn a_wrong_last_read_needs_the_read_and_the_writes_of_the_expected_and_the_returned_values() {

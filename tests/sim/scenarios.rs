@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvsim::sim::scenario::Scenario;
+use kvsim::sim::scenario::swarm::is_drawn;
+use kvsim::sim::scenario::swarm::variation::vary;
 use serde_json::Value;
 
 use crate::command::{Folder, SMALL, code, command, json, kvsim, out, run};
@@ -37,6 +40,19 @@ fn every_shipped_scenario_matches_the_schema() {
     for path in shipped {
         let value = value(&fs::read_to_string(&path).expect("a scenario"));
         assert!(schema.accepts(&value), "{}", path.display());
+    }
+}
+
+/// One invalid variation would end the whole nightly sweep.
+#[test]
+fn every_shipped_scenario_can_be_varied() {
+    for path in shipped() {
+        let text = fs::read_to_string(&path).expect("a scenario");
+        if is_drawn(&text) {
+            continue;
+        }
+        let varied = vary(&text, "any", 1).and_then(|text| Scenario::read(&text, "varied"));
+        assert!(varied.is_ok(), "{}: {:?}", path.display(), varied.err());
     }
 }
 

@@ -85,6 +85,32 @@ pub fn shrunk(folder: &Folder, scenario: &str, time: &str) -> (Value, String) {
     (json(&output), fs::read_to_string(folder.0.join("small.toml")).expect("the saved file"))
 }
 
+/// The `service` check runs in a copy of the world, whose timing a plan cannot list.
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn a_plan_for_a_failure_after_recovery_still_fails() {
+    let scenario = "cluster = { nodes = 2, request_timeout = '200ms' }\n\
+        run = { duration = '4s', heal_every = '0s' }\n\
+        disk.sync = { min = '10ms', max = '400ms' }\n\
+        clients.operations = [{ at = '3s', client = 0, op = 'put', key = 'strong:a', value = '1', node = 'n1' }]\n\
+        expect.idle = true";
+    let folder = Folder::new("shrink-service");
+    let (object, text) = shrunk(&folder, scenario, "3s");
+    assert_eq!(object["check"], "service");
+    assert_eq!(run_bare(&folder, &text, "1")["verdict"], "liveness");
+}
+
+#[test]
+fn a_regression_that_was_written_by_hand_is_not_overwritten() {
+    let folder = Folder::new("shrink-over");
+    let text = format!("{BROKEN}\n[regression]\nseed = 1\nverdict = 'safety'\nstory = 'Written by hand.'\n");
+    fs::write(folder.0.join("told.toml"), &text).expect("a file");
+    let shrink = command(["shrink", "told.toml", "--out", "told.toml"]).current_dir(&folder.0).output();
+    let complaint = String::from_utf8(shrink.expect("it starts").stderr).expect("UTF-8");
+    assert!(complaint.contains("refusing to overwrite"), "{complaint}");
+    assert_eq!(fs::read_to_string(folder.0.join("told.toml")).expect("the file"), text);
+}
+
 /// Runs a scenario without its `[regression]` table.
 fn run_bare(folder: &Folder, scenario: &str, seed: &str) -> Value {
     let path = folder.0.join("bare.toml");

@@ -48,12 +48,12 @@ pub(super) fn free_path(name: &str) -> PathBuf {
     paths.find(|path| !path.exists()).expect("some number should be unused")
 }
 
-/// Checks that [`write()`] can write to `path`. Shrinking can take minutes, so this check runs first. Only regression
-/// files may be overwritten.
-pub(super) fn check_place(path: &Path) -> Result<(), String> {
-    if path.exists() && !load::text(path)?.contains("\n[regression]\n") {
+/// Checks that [`write()`] can write to `path`. Shrinking can take minutes, so this check runs first. An existing file
+/// may be overwritten only if its first comment begins with `title`.
+pub(super) fn check_place(path: &Path, title: &str) -> Result<(), String> {
+    if path.exists() && !load::text(path)?.starts_with(&format!("# {title}")) {
         return Err(format!(
-            "kvsim: {}: refusing to overwrite a file that is not a regression",
+            "kvsim: {}: refusing to overwrite a file that the shrinker has not written: choose another --out",
             path.display()
         ));
     }

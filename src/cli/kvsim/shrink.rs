@@ -30,6 +30,8 @@ use crate::sim::shrink::shrinker::Shrinker;
 
 /// The maximum number of operations and faults listed in a saved file's header comment.
 const TOLD: usize = 60;
+/// How each saved file begins.
+const TITLE: &str = "The smallest run found that fails like";
 /// The width of the prose in that comment.
 const COMMENT_WIDTH: usize = 118;
 
@@ -129,7 +131,7 @@ fn search_with(
         .out
         .clone()
         .unwrap_or_else(|| save::free_path(&format!("{}-seed{}-shrunk", loaded.scenario.name, ended.seed)));
-    save::check_place(&path)?;
+    save::check_place(&path, TITLE)?;
     let seen = Seen::of(ended, &failure).expect("the failure came from this run");
     let limit = RealDuration::from_nanos(effort.time.0);
     let progress = Progress::begin("shrinking: looking for a first plan", limit);
@@ -159,7 +161,7 @@ fn search_with(
         false => (&shrinker.best, shrinker.best.text()),
     };
     let certificate = certificate(&shrinker, begun, minimal);
-    let title = format!("The smallest run found that fails like `{from}` ({}).", shrinker.failure);
+    let title = format!("{TITLE} `{from}` ({}).", shrinker.failure);
     let small = save(runner, &path, text, [&title, &certificate])?;
     let Failure { verdict, check, kind, .. } = shrinker.failure.clone();
     let generated = best.is_generated();

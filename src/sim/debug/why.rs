@@ -20,7 +20,7 @@ use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
 use crate::sim::explain::watched;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::{stats, story};
-use crate::sim::world::operation::Operation;
+use crate::sim::world::operation::{Class, Operation};
 
 /// The maximum number of rows in a diagram, not counting faults.
 const ROWS_MAX: usize = 40;
@@ -195,6 +195,9 @@ fn course(session: &mut Session, index: usize, width: usize) -> Reply {
     }
     if let more @ 1.. = concurrent.count() {
         text.push_str(&format!("  and with {more} more\n"));
+    }
+    if operation.class() != Class::Ok {
+        text.extend(show::faults(world).map(|fault| format!("  active fault: {fault}\n")));
     }
     let recorder = repeat(session, Some(key), &mut |_| {});
     // The client's previous operation may end at the moment when this one starts.

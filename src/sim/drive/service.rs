@@ -9,6 +9,7 @@
 //! even if its replicas agree, for example because of a promise that no proposer can outbid.
 
 use std::format;
+use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -83,18 +84,16 @@ fn serve(simulation: &mut Simulation) -> Check {
         let what = if is_write { "write" } else { "read" };
         let has_failed = |one: &&Operation| {
             (one.node as usize, one.is_write(), one.is_strong) == (node + 1, is_write, false)
-                && one.end.is_some()
         };
-        let last = simulation.world.history()[earlier..].iter().rfind(has_failed);
-        let last =
-            last.map(|one| format!(" (the last result: {})", story::result(&one.result))).unwrap_or_default();
+        let last = last_result(simulation.world.history()[earlier..].iter().filter(has_failed));
         let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
     let tried = simulation.world.history()[earlier..].iter().filter(|operation| operation.is_strong);
-    for key in tried.map(|operation| &operation.key).collect::<SortedSet<_>>() {
+    for key in tried.clone().map(|operation| &operation.key).collect::<SortedSet<_>>() {
         if !changed.contains(key) {
-            let text = format!("no change to {key:?} succeeded within {WITHIN} of recovery");
+            let last = last_result(tried.clone().filter(|operation| operation.key == *key));
+            let text = format!("no change to {key:?} succeeded within {WITHIN} of recovery{last}");
             findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
         }
     }
@@ -104,6 +103,12 @@ fn serve(simulation: &mut Simulation) -> Check {
         .for_each(|it| findings.add(|| it.clone()));
     findings
         .conclude("service", format!("{} nodes each served a read and a write after recovery", nodes.len()))
+}
+
+/// Returns a remark on the last of the `attempts` that has ended, or an empty string.
+fn last_result<'a>(mut attempts: impl DoubleEndedIterator<Item = &'a Operation>) -> String {
+    let last = attempts.rfind(|one| one.end.is_some());
+    last.map(|one| format!(" (the last result: {})", story::result(&one.result))).unwrap_or_default()
 }
 
 /// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key space is

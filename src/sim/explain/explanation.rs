@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use super::causes::Causes;
 use super::chances::{self, Chance};
 use super::diagram::Diagram;
-use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER, succeeded};
+use super::legend::legend;
+use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER, placed};
 use super::outage::Outage;
 use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
@@ -27,7 +28,7 @@ use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 use crate::sim::world::host::host_of;
-use crate::sim::world::operation::Operation;
+use crate::sim::world::operation::{Class, Operation};
 
 /// The total event budget for each kind of rerun. The budget limits the number of reruns.
 const EVENTS_MAX: u64 = 600_000;
@@ -83,8 +84,8 @@ impl<'a> Explanation<'a> {
         // The recorder is one event ahead of the run.
         rows.retain(|row| row.event < causes.noted());
         let is_stuck = ended.verdict == Verdict::Liveness;
-        let last_frames = is_stuck.then(|| last_frames(&rows));
         let later = rows.extract_if(.., |row| end.is_some_and(|end| row.at > end)).collect();
+        let last_frames = is_stuck.then(|| last_frames(&rows));
         let in_flight = in_flight(later, rows.last().map_or(0, |row| row.event), &causes);
         if let Some(first) = rows.iter_mut().find(|row| row.event > last) {
             first.what.insert_str(0, "in a copy of the world, ");
@@ -148,8 +149,13 @@ impl<'a> Explanation<'a> {
         facts.map(|fact| format!("{}: {}", fact.name(), fact.about())).collect()
     }
 
-    /// Returns the debugger address of the last event in the diagram.
+    /// Returns the debugger address of the failure. For a broken safety promise, that is the last event in the diagram.
     fn last_address(&self) -> String {
+        if let Some(address) =
+            failure::address(self.ended).filter(|_| self.ended.verdict == Verdict::Liveness)
+        {
+            return address;
+        }
         let last =
             self.diagram().rows.iter().rfind(|(_, row)| !row.is_too_late).map_or(1, |(_, row)| row.event);
         match self.copy.as_ref().filter(|(after, _)| *after < last) {
@@ -184,8 +190,9 @@ impl<'a> Explanation<'a> {
                 text.push_str(&format!("\n{title}\n{body}"));
             }
         }
-        if let Some(legend) = legend(&text) {
-            text.push_str(&format!("\nnotation\n{}", wrap::beside("  ", legend, width)));
+        let notation: String = legend(&text).map(|line| wrap::beside("  ", line, width)).collect();
+        if !notation.is_empty() {
+            text.push_str(&format!("\nnotation\n{notation}"));
         }
         text + &failure::next(&self.suggestions(), width)
     }
@@ -203,13 +210,15 @@ impl<'a> Explanation<'a> {
                 "passing",
             )
         });
+        let shown = self.ended.reasons.join("\n") + "\n" + &self.diagram().text(self.setting.width);
         let sections = context! {
             origin => self.from.clone(),
             story => story.collect::<Vec<_>>(),
             diagram => self.svg(),
             glossary => self.glossary(),
             causes => causes(&self.needed),
-            legend => self.ended.reasons.iter().find_map(|reason| legend(reason)),
+            last_frames => self.last_frames.clone(),
+            legend => legend(&shown).collect::<Vec<_>>(),
             nearest => self.way_out(),
             passing => passing,
         };
@@ -266,7 +275,7 @@ impl<'a> Explanation<'a> {
         if *hides {
             text.push_str(
                 " This change may only hide the failure: no passing run was found in which the operations that show \
-                 the failure still succeed.",
+                 the failure succeed.",
             );
         }
         text
@@ -331,8 +340,8 @@ fn causes(needed: &Needed) -> String {
         .fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
-/// Returns the successful operations that show the failure: those that the finding names, or else all those on its key.
-/// Each is identified by its client and its position among that client's operations, because a change moves its start.
+/// Returns the operations that show the failure: those that the finding names, or else all those on its key. Only
+/// the successful ones count, unless the finding is that none of them succeeded.
 fn witnesses(ended: &Ended, finding: Option<&Finding>) -> SortedSet<(u32, usize)> {
     let Some(finding) = finding else { return SortedSet::new() };
     let is_witness = |one: &Operation| match finding.operations.is_empty() {
@@ -341,7 +350,12 @@ fn witnesses(ended: &Ended, finding: Option<&Finding>) -> SortedSet<(u32, usize)
             finding.operations.iter().any(|named| (named.client, named.start) == (one.client, one.start))
         }
     };
-    succeeded(ended).filter(|(_, one)| is_witness(one)).map(|(place, _)| place).collect()
+    let all: Vec<_> = placed(ended).filter(|(_, one)| is_witness(one)).collect();
+    let were_refused = !finding.operations.is_empty() && all.iter().all(|(_, one)| one.class() != Class::Ok);
+    all.into_iter()
+        .filter(|(_, one)| were_refused || one.class() == Class::Ok)
+        .map(|(place, _)| place)
+        .collect()
 }
 
 /// Returns the frames among the `later` rows that were sent by the time of event `last` and that carry the key's data.
@@ -378,7 +392,8 @@ fn last_frames(rows: &[Row]) -> String {
     let last = rows.iter().rfind(|row| matches!(row.kind, Kind::Request | Kind::Fault));
     let last = last.map_or(0, |row| row.event);
     for row in rows.iter().filter(|row| row.event > last && row.kind == Kind::Frame) {
-        *counts.entry(&row.what).or_default() += 1;
+        let what = if row.what.starts_with("has the fingerprint") { "has a fingerprint" } else { &row.what };
+        *counts.entry(what).or_default() += 1;
     }
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
     counts.order_by_key(|(_, count)| Reverse(*count));
@@ -392,20 +407,6 @@ fn last_frames(rows: &[Row]) -> String {
     format!("frames received after the last request or fault (#{last}): {}", listed.join("; "))
 }
 
-/// Explains the dot notation if `text` contains a dot, such as `n1/2a:1.9f.3`.
-fn legend(text: &str) -> Option<&'static str> {
-    let is_dot = |word: &str| {
-        let Some((node, rest)) = word.trim_start_matches(['{', '+', '(', '[']).split_once('/') else {
-            return false;
-        };
-        node.strip_prefix('n').is_some_and(|number| number.parse::<u64>().is_ok()) && rest.contains(':')
-    };
-    text.split_whitespace().any(is_dot).then_some(
-        "n1/2a:1.9f.3 names a write: number 3 in series 1.9f, coordinated by n1 as actor 2a. {…} is a clock: the \
-         latest write that a replica has seen from each actor.",
-    )
-}
-
 /// Shows each event in which a node first reports a fact, such as a flush or a suspicion, even if the event does not
 /// involve the key. Cluster startup and requests for other keys are excluded.
 fn show_new_facts(rows: &mut [Row]) {
@@ -414,5 +415,27 @@ fn show_new_facts(rows: &mut [Row]) {
         if row.is_routine || matches!(row.kind, Kind::Job | Kind::Sync | Kind::Change) {
             row.concerns_key |= row.facts.iter().filter(|fact| known.insert((row.to, **fact))).count() > 0;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::sim::drive::run::run_briefly;
+    use crate::sim::scenario::Scenario;
+
+    /// Otherwise, a run without that request would count as one that removes the cause.
+    #[test]
+    fn a_request_that_was_not_served_is_a_witness() {
+        let text = "cluster.nodes = 1\nrun.duration = '2s'\nclients.timeout = '100ms'\n\
+            clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]\n\
+            expect = { served = { from = '0s' }, idle = true }\n\
+            fault = [{ pause = { at = '900ms', for = '500ms', node = 'n1' } }]";
+        let scenario = Arc::new(Scenario::read(text, "unserved").expect("a scenario"));
+        let ended = run_briefly(scenario, 1, &mut |_, _| None);
+        let (_, finding) = Failure::all(&ended).into_iter().next().expect("the read times out");
+        assert_eq!(witnesses(&ended, finding.as_ref()), SortedSet::from([(0, 1)]));
     }
 }

@@ -10,10 +10,13 @@ use super::diagram::Diagram;
 use super::needed::{LOSS, MISSED, OMITTED, SENDER};
 use super::record::{Kind, Row};
 use crate::base::sorted::{OrderBy, SortedSet};
+use crate::node::fact::Fact;
 
 const SENTENCES_MAX: usize = 12;
 /// The number of faults that take precedence over requests and data.
 const FAULTS_FIRST: usize = 4;
+/// The facts that change the course of a run even if no data changes.
+const TURNING_POINTS: [Fact; 3] = [Fact::ClusterFounded, Fact::ClusterYielded, Fact::MemberDown];
 
 #[derive(Serialize)]
 pub struct Sentence {
@@ -24,8 +27,13 @@ pub struct Sentence {
 /// Returns one sentence per important row, in diagram order.
 pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     let rows = diagram.rows.iter().enumerate();
-    let mut rows: Vec<_> =
-        rows.filter_map(|(place, (_, row))| Some((weight(diagram, row)?, place, *row))).collect();
+    // Each node reports a turning point in its own event, but one is enough.
+    let mut reported = SortedSet::new();
+    let mut weigh = |row| {
+        let is_news = turning_point(row).is_some_and(|name| reported.insert(name));
+        weight(diagram, row).max(is_news.then_some(3))
+    };
+    let mut rows: Vec<_> = rows.filter_map(|(place, (_, row))| Some((weigh(*row)?, place, *row))).collect();
     // A lost frame is often resent and lost again. Only the first loss is reported.
     let mut lost = SortedSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
@@ -59,7 +67,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         _ if row.is_excess || matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
         Kind::Fault if row.what.ends_with(" ends") && row.changes.is_empty() => Some(2),
         Kind::Fault => Some(4),
-        _ if row.is_too_late => Some(3),
+        _ if row.is_too_late || row.has_moved => Some(3),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(if row.concerns_key { 3 } else { 2 }),
         // A data change that no message caused usually indicates data loss.
@@ -70,6 +78,10 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         Kind::Job | Kind::Change if !row.changes.is_empty() => Some(1),
         _ => None,
     }
+}
+
+fn turning_point(row: &Row) -> Option<&'static str> {
+    TURNING_POINTS.iter().map(|fact| fact.name()).find(|name| row.facts.contains(name))
 }
 
 fn sentence(diagram: &Diagram, row: &Row) -> String {
@@ -90,6 +102,10 @@ fn sentence(diagram: &Diagram, row: &Row) -> String {
             format!("On {to}, {what} [{}]", row.facts.join(", "))
         }
         (Kind::Sync | Kind::Job | Kind::Change, _) => format!("On {to}, {what}"),
+    };
+    let event = match turning_point(row).filter(|name| !event.contains(name)) {
+        Some(name) => format!("{event} [{name}]"),
+        None => event,
     };
     match diagram.mark(row) {
         _ if changes.is_empty() => format!("{event}."),
@@ -125,6 +141,14 @@ mod tests {
         (row.changed, row.facts) = ([1].into(), ["tombstone_removed"].into());
         let story = tell(&Diagram::new(&[Row { concerns_key: true, ..row }], &SortedMap::new(), 200));
         assert!(story[0].text.contains("gossip [tombstone_removed]"), "{}", story[0].text);
+    }
+
+    #[test]
+    fn a_second_founding_is_told_although_it_changes_no_data() {
+        let mut row = Row::new(1, Instant(1), Kind::Change, "it is time to gossip".into());
+        row.facts = ["layout_adopted", "cluster_founded"].into();
+        let story = tell(&Diagram::new(&[row], &SortedMap::new(), 200));
+        assert!(story[0].text.ends_with("gossip [cluster_founded]."), "{}", story[0].text);
     }
 
     #[test]

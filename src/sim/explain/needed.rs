@@ -186,7 +186,8 @@ impl Needed {
         let mut found = Vec::new();
         for (event, change) in self.others.iter().map(omitted).chain(changes).rev() {
             let ended = trial.changed(event, change);
-            let hides = !witnesses.is_subset(&succeeded(&ended).map(|(place, _)| place).collect());
+            let succeeded = placed(&ended).filter(|(_, one)| one.class() == Class::Ok);
+            let hides = !witnesses.is_subset(&succeeded.map(|(place, _)| place).collect());
             if matches!(ended.verdict, Verdict::Pass | Verdict::Vacuous) {
                 found.push((ended.verdict != Verdict::Pass, hides, event, change));
             }
@@ -202,13 +203,14 @@ impl Needed {
     }
 }
 
-/// Returns the successful operations, each with its client and its position among that client's operations.
-pub fn succeeded(ended: &Ended) -> impl Iterator<Item = ((u32, usize), &Operation)> {
+/// Returns the operations, each with its client and its position among that client's operations. Unlike the start of an
+/// operation, these do not move when an event is changed.
+pub fn placed(ended: &Ended) -> impl Iterator<Item = ((u32, usize), &Operation)> {
     let mut counts: SortedMap<u32, usize> = SortedMap::new();
-    ended.world.history().iter().filter_map(move |operation| {
+    ended.world.history().iter().map(move |operation| {
         let count = counts.entry(operation.client).or_default();
         *count += 1;
-        (operation.class() == Class::Ok).then_some(((operation.client, *count), operation))
+        ((operation.client, *count), operation)
     })
 }
 

@@ -8,6 +8,7 @@ use std::vec::Vec;
 use serde::{Serialize, Serializer};
 
 use super::causes::Causes;
+use super::moves::Moves;
 use super::watched::Watched;
 use super::words;
 use crate::base::bytes::Bytes;
@@ -121,6 +122,9 @@ pub struct Row {
     /// Whether a fact exceeded the scenario's limit as a result of the event.
     #[serde(skip)]
     pub is_excess: bool,
+    /// Whether a node restarted with another ID or at another address.
+    #[serde(skip)]
+    pub has_moved: bool,
 }
 
 impl Row {
@@ -149,6 +153,7 @@ impl Row {
             is_chance: false,
             is_idle: true,
             is_excess: false,
+            has_moved: false,
         }
     }
 }
@@ -176,6 +181,7 @@ pub struct Recorder {
     actions: u64,
     /// Each node's generation, number of durable log entries and floor when it last ran.
     lives: SortedMap<usize, (u32, u64, u32)>,
+    moves: Moves,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -212,14 +218,14 @@ impl Recorder {
     /// so the event is also attributed to the faults that keep the node down.
     fn note_processes(&mut self, world: &World) {
         for observation in world.observations() {
-            let (host, what) = match *observation {
+            let (host, what, moved) = match *observation {
                 Observation::Unexplained { host, ref what, .. } => {
                     self.row_for(world, host, self.input_of(world.events())).changes.push(what.clone());
                     continue;
                 }
-                Observation::Stopped { host } => (host, "stopped".into()),
+                Observation::Stopped { host } => (host, "stopped".into(), String::new()),
                 Observation::Started { host } if world.hosts()[host].boot > 1 => {
-                    (host, self.restart(world, host))
+                    (host, self.restart(world, host), self.moves.describe(world, host))
                 }
                 _ => continue,
             };
@@ -228,9 +234,11 @@ impl Recorder {
                 let action = &world.faults()[*index].action;
                 matches!(*action, Action::Crash { node, .. } | Action::Stop { node } if node == host)
             };
-            let row = self.add(world, host, &what, self.input_of(world.events()));
+            let row = self.add(world, host, &(what + &moved), self.input_of(world.events()));
+            row.has_moved |= !moved.is_empty();
             row.faults.extend(in_force(world).filter(downs));
         }
+        self.moves.note(world);
         let nodes =
             world.hosts().iter().enumerate().filter_map(|(number, host)| Some((number, host.node.as_ref()?)));
         self.lives.extend(nodes.map(|(number, node)| {
@@ -275,10 +283,17 @@ impl Recorder {
         let effects: Vec<_> =
             changed.iter().map(|&host| (watched.gained(host), watched.has_shrunk(host))).collect();
         let mut synced = Vec::new();
+        let has_started = |number| {
+            world
+                .observations()
+                .iter()
+                .any(|seen| matches!(*seen, Observation::Started { host } if host == number))
+        };
         for (number, host) in world.hosts().iter().enumerate() {
             let Some(node) = &host.node else { continue };
             match (node.keeps_hint(key), self.hints.contains(&number)) {
                 (true, false) => changes.push((number, "a hint".into())),
+                (false, true) if has_started(number) => changes.push((number, "lost its hint".into())),
                 (false, true) => changes.push((number, "deleted its hint".into())),
                 _ => {}
             }

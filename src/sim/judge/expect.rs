@@ -44,8 +44,8 @@ fn last_read(expect: &Expect, history: &[Operation]) -> Check {
             _ => false,
         };
         if !is_right {
-            findings
-                .add(|| Finding::new("other-values", format!("{read} did not return {wanted:?}")).by(read));
+            let text = format!("{read} did not return {wanted:?}: {}", story::result(&read.result));
+            findings.add(|| Finding::new("other-values", text).by(read));
         }
     }
     findings.conclude("last-read", format!("{} keys, each with the expected values", expect.last_read.len()))

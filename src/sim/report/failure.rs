@@ -196,6 +196,11 @@ pub fn moment(ended: &Ended) -> Option<Instant> {
     Moment::of(ended).map(|moment| moment.at)
 }
 
+/// Returns the address that opens a safety or liveness failure in the debugger, quoted for a shell.
+pub fn address(ended: &Ended) -> Option<String> {
+    Moment::of(ended).map(|moment| moment.address)
+}
+
 /// Returns suggested commands for investigating the failure.
 pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
@@ -295,7 +300,7 @@ fn faults(world: &World, from: Instant, to: Instant) -> Vec<story::Line> {
     lines.extend(destructive);
     let omitted = lines.drain(..lines.len().saturating_sub(FAULTS_SHOWN)).count();
     if let Some((_, told)) = lines.iter_mut().max().filter(|_| omitted > 0) {
-        told.push_str(&format!(" ({omitted} more not shown)"));
+        told.push_str(&format!(" (other faults not shown: {omitted})"));
     }
     lines
 }

@@ -67,24 +67,36 @@ pub fn extent(action: &Action) -> String {
 
 /// Describes an operation and its result, such as `c0 put k1 = 7 through n2: acknowledged by 2 nodes`.
 pub fn told(operation: &Operation) -> String {
+    told_with(operation, &result(&operation.result))
+}
+
+fn told_with(operation: &Operation, result: &str) -> String {
     let Operation { client, node, .. } = operation;
     let request = request(operation);
     let comma = if request.contains(", ") { "," } else { "" };
     let replaced = operation.expected.as_ref().filter(|_| operation.kind == Kind::GetSet);
     let replaced =
         replaced.map(|old| format!(", replaced {}", old.as_deref().map_or("nothing".into(), shown)));
-    format!(
-        "c{client} {request}{comma} through n{node}: {}{}",
-        result(&operation.result),
-        replaced.unwrap_or_default()
-    )
+    format!("c{client} {request}{comma} through n{node}: {result}{}", replaced.unwrap_or_default())
 }
 
 /// Describes the operation at the given index in the history. Operations are numbered from 1, like the lines of
 /// `history.jsonl`.
 pub fn numbered(world: &World, index: usize) -> String {
     let operation = &world.history()[index];
-    format!("op {}{}: {}", index + 1, retry(world, operation), told(operation))
+    let result = hash_found(world, operation).unwrap_or_else(|| result(&operation.result));
+    format!("op {}{}: {}", index + 1, retry(world, operation), told_with(operation, &result))
+}
+
+/// Describes the result of a read if its key can only hold a hash. A history lists fields and values alternately.
+fn hash_found(world: &World, read: &Operation) -> Option<String> {
+    let End::Found { values, .. } = &read.result else { return None };
+    let mut kinds = world.history().iter().filter(|one| one.key == read.key).map(|one| one.kind);
+    let is_hash =
+        kinds.all(|kind| !kind.has_operand() || matches!(kind, Kind::Hset | Kind::Hdel | Kind::Hincr));
+    let fields: Vec<String> =
+        values.chunks_exact(2).map(|pair| format!("{}={}", shown(&pair[0]), shown(&pair[1]))).collect();
+    (is_hash && !fields.is_empty()).then(|| format!("found {{{}}}", fields.join(" ")))
 }
 
 /// Returns the index of the first attempt at a request if `operation` is a later one.
@@ -108,8 +120,9 @@ pub fn request(operation: &Operation) -> String {
             false => ", if it has not changed",
         },
         Some(context) if context.is_empty() => ", with an empty context",
-        Some(_) if *kind != Kind::Get => ", with the context of an earlier response",
-        _ => "",
+        Some(_) if *kind == Kind::Get => ", in a session",
+        Some(_) => ", with the context of an earlier response",
+        None => "",
     };
     let lifetime = match operation.lifetime {
         _ if *kind == Kind::Get => String::new(),

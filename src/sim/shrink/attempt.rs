@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use super::failure::Failure;
-use super::haste::{Haste, Lookout};
+use super::haste::{AFTER_RECOVERY, Haste, Lookout};
 use super::load;
 use super::plan::{Part, Plan, Redraw};
 use crate::base::checksum::{checksum, mix, state_hash};
@@ -171,13 +171,12 @@ pub fn attempt(
             spent += events;
             continue;
         };
-        // Timing choices made in healed copies are not recorded in the plan. If the failure depends on those choices,
-        // the plan keeps its random timing.
+        // Timing choices made in copies of the world are not recorded in the plan. If the failure depends on those
+        // choices, the plan keeps its random timing.
         let made = ended.world.timing().made();
-        let is_enough = || {
-            ended.heals.effort().0 == 0
-                || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some()
-        };
+        let has_copies = ended.heals.effort().0 > 0 || AFTER_RECOVERY.contains(&failure.check.as_str());
+        let is_enough =
+            || !has_copies || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some();
         let timing = match ended.world.scenario().timing.choices() {
             listed if plan.is_generated() => listed,
             _ if is_enough() => Some(made.into()),

@@ -16,7 +16,7 @@ use crate::sim::judge::expect;
 use crate::sim::scenario::verdict::Verdict;
 
 /// The failures that can occur in a copy of the recovered cluster.
-const AFTER_RECOVERY: [&str; 5] = ["service", "cleanup", "rest", "epilogue", "panic"];
+pub const AFTER_RECOVERY: [&str; 5] = ["service", "cleanup", "rest", "epilogue", "panic"];
 /// Checks that examine only what the clients have seen.
 const OF_CLIENTS: [&str; 11] = [
     "provenance",

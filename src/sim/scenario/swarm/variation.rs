@@ -24,6 +24,7 @@ use crate::base::time::Duration;
 use crate::file::{self, Problem, table_of};
 use crate::member::gossip::Join;
 use crate::node::config::Config;
+use crate::sim::scenario::checked::MINUTE;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::scenario::{Regression, Scenario};
 use crate::sim::world::fault::Action;
@@ -112,7 +113,8 @@ fn prepare(file: &mut Table, scenario: &Scenario) {
         let pause = plan.stop.since(plan.start).divided(ACTIONS_MAX).saturating_mul(plan.count.into());
         if !group.contains_key("operations") && plan.pace.mean() < pause {
             group.remove("rate");
-            group.insert("think".into(), between(span(Duration::ZERO), span(pause.saturating_mul(2))));
+            let longest = pause.saturating_mul(2).min(MINUTE);
+            group.insert("think".into(), between(span(Duration::ZERO), span(longest)));
         }
     }
 }
