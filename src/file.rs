@@ -41,7 +41,7 @@ impl Problem {
             Some((before, rest)) => ("invalid type: string", before.to_string() + &starred(rest)),
             None => (&*self.message, text.to_string()),
         };
-        let text = &*text.split_inclusive('\n').map(masked).collect::<String>();
+        let text = &*masked(&text);
         let title = Level::ERROR.primary_title(message);
         let allowed = self.allowed.as_ref().map(|allowed| format!("allowed: {allowed}"));
         let report: Group = match &self.span {
@@ -66,8 +66,22 @@ impl Problem {
     }
 }
 
-/// Hides whatever follows a password or a secret in a line, because diagnostics end up in logs. Keeps the length.
-fn masked(line: &str) -> String {
+/// Hides the passwords and secrets in `text`, because diagnostics end up in logs. Keeps the length.
+fn masked(text: &str) -> String {
+    let toggles = |part: &str| (part.matches("\"\"\"").count() + part.matches("'''").count()) % 2 == 1;
+    let (mut awaits_value, mut is_in_string) = (false, false);
+    let mask = |line: &str| {
+        let (shown, hidden) = if awaits_value || is_in_string { ("", line) } else { split_at_secret(line) };
+        is_in_string ^= toggles(hidden);
+        awaits_value =
+            hidden.trim().is_empty() && (awaits_value || !hidden.is_empty() && shown.contains('='));
+        shown.to_string() + &starred(hidden)
+    };
+    text.split_inclusive('\n').map(mask).collect()
+}
+
+/// Splits a line before whatever follows the name of a password or a secret.
+fn split_at_secret(line: &str) -> (&str, &str) {
     let lower = line.to_ascii_lowercase();
     // A misspelled name is a likely reason for the diagnostic.
     let misspelled = ["pas", "pwd", "secr"].iter().filter_map(|part| lower.split_once('=')?.0.find(part));
@@ -78,8 +92,7 @@ fn masked(line: &str) -> String {
         let end = name + line[name..].find(['=', ':', ' ', '\t'])?;
         Some(line.len() - line[end..].trim_start_matches(['=', ':', ' ', '\t']).len())
     });
-    let (shown, hidden) = line.split_at(value.unwrap_or(line.len()));
-    shown.to_string() + &starred(hidden)
+    line.split_at(value.unwrap_or(line.len()))
 }
 
 /// Replaces each byte of `text` with an asterisk, except for white space.

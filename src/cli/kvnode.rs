@@ -8,11 +8,12 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::string::String;
+use std::vec::Vec;
 use std::{env, eprintln, format, io};
 
 use clap::{Args, Parser, Subcommand};
 use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -179,15 +180,18 @@ struct Folder {
     json: bool,
 }
 
-/// Returns the log filter specified by the `KVNODE_LOG` environment variable.
-fn log_filter() -> Result<Targets, String> {
-    let Ok(text) = env::var(config::environment::LOG) else {
+/// Returns the log filter that `text`, the value of `KVNODE_LOG`, specifies.
+fn log_filter(text: &str) -> Result<Targets, String> {
+    let items: Vec<&str> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+    if items.is_empty() {
         return Ok(Targets::new().with_default(Level::INFO));
-    };
-    text.parse().map_err(|error| {
+    }
+    // `Targets` would take a misspelled level for the name of a module, and log nothing.
+    let is_valid = |item: &&str| item.contains('=') || item.parse::<LevelFilter>().is_ok();
+    items.join(",").parse().ok().filter(|_| items.iter().all(is_valid)).ok_or_else(|| {
         format!(
-            "kvnode: KVNODE_LOG={text}: {error}. Expected a level (error, warn, info, debug, trace or off), or a list \
-             of modules with their levels, such as info,kvsim::real::peers=debug"
+            "kvnode: KVNODE_LOG={text}: expected a level (error, warn, info, debug, trace or off), or a list of \
+             modules with their levels, such as info,kvsim::real::peers=debug"
         )
     })
 }
@@ -196,7 +200,7 @@ fn log_filter() -> Result<Targets, String> {
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let typed = Typed::parse();
-    match log_filter() {
+    match log_filter(&env::var(config::environment::LOG).unwrap_or_default()) {
         Ok(filter) => {
             let lines = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
             // Reporting a failed write would panic once the terminal has been closed.
@@ -302,5 +306,14 @@ mod tests {
     #[test]
     fn the_command_line_definition_is_valid() {
         <Typed as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn a_mistake_in_the_log_level_never_silences_the_log() {
+        let warns =
+            |text| log_filter(text).map(|filter| filter.would_enable("kvsim::real", &Level::WARN)).ok();
+        assert_eq!(["", "debug ", "WARN", "off, kvsim=info"].map(warns), [Some(true); 4]);
+        assert_eq!(["warning", "info,verbose", "kvsim=loud"].map(warns), [None; 3]);
+        assert_eq!(warns("off"), Some(false));
     }
 }

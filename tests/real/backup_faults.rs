@@ -104,6 +104,7 @@ fn a_backup_is_called_verified_only_if_it_matches_its_inventory() {
     let mut node = alone(&scratch);
     let backup = scratch.0.join("backup");
     back_up(&node, &backup);
+    assert_fails(&restore(&node, &node.data()), "a running node uses this directory");
     node.kill();
     let restore_afresh = || {
         let _absent = fs::remove_dir_all(node.data());

@@ -114,6 +114,6 @@ fn a_data_directory_with_foreign_files_is_refused() {
     fs::write(node.data().join("thesis.tex"), "years of work").expect("the directory is writable");
     let before = contents(&node.data());
     let text = failed(&refused(&node), 1);
-    assert!(text.contains("it contains thesis.tex"), "{text}");
+    assert!(text.contains("contains thesis.tex"), "{text}");
     assert_eq!(contents(&node.data()), before);
 }

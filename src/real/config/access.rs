@@ -105,7 +105,11 @@ fn prefixes(entry: &Entry, right: Right) -> Result<Vec<String>, Problem> {
 fn password_hash(name: &str, field: &Field) -> Result<[u8; 32], Problem> {
     let text = confidential(field)?;
     match text.strip_prefix("sha256:") {
-        Some(digits) => hex::parse(digits).ok_or_else(|| wrong(name, "64 hexadecimal digits after sha256:")),
+        Some(digits) => match hex::parse(digits) {
+            // A shell prints this hash if the variable with the password is not set.
+            Some(given) if given == hash(b"") => Err(wrong(name, "the hash of a password that is not empty")),
+            given => given.ok_or_else(|| wrong(name, "64 hexadecimal digits after sha256:")),
+        },
         None if text.is_empty() => Err(wrong(name, "at least one character")),
         None => Ok(hash(text.as_bytes())),
     }
@@ -177,6 +181,31 @@ mod tests {
             let shown = config(more).expect_err(more).render("node.toml", &format!("{MINIMAL}{more}"));
             assert!(shown.contains("allowed: a table") && !shown.contains("nter"), "{shown}");
         }
+    }
+
+    #[test]
+    fn a_password_on_a_line_of_its_own_is_not_shown() {
+        for more in ["password =\n'hünter'", "password = \"\"\"\nhünter\nhünter\\q\n\"\"\""] {
+            let shown = config(more).expect_err(more).render("node.toml", &format!("{MINIMAL}{more}"));
+            assert!(shown.contains("***") && !shown.contains("nter"), "{shown}");
+        }
+        let more = "password = '''\nx'''\nzone = 7";
+        assert!(
+            config(more)
+                .expect_err(more)
+                .render("node.toml", &format!("{MINIMAL}{more}"))
+                .contains("zone = 7")
+        );
+    }
+
+    #[test]
+    fn the_hash_of_an_empty_password_is_refused() {
+        let line = |last| {
+            format!(
+                "password = 'sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b85{last}'"
+            )
+        };
+        assert_eq!([5, 6].map(|last| config(&line(last)).is_ok()), [false, true]);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 mod ahead;
 pub mod behind;
 mod checked;
+pub mod directory;
 pub mod impatient;
 mod misses;
 mod open;
@@ -15,14 +16,17 @@ pub mod readers;
 pub mod traffic;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::path::Path;
+use std::string::ToString;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::vec::Vec;
+
+use rustix::fs::OFlags;
 
 use crate::base::checksum::fill_with_noise;
 use crate::disk::{Disk, DiskError, FileKind, FileName, FileRange, SyncTarget};
@@ -30,6 +34,7 @@ use crate::real::host::close::Closer;
 use crate::real::host::descriptors::{self, CAUSES};
 use crate::real::host::disk::ahead::ReadAhead;
 use crate::real::host::disk::checked::Checked;
+use crate::real::host::disk::directory::Directory;
 use crate::real::host::disk::misses::Misses;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 use crate::real::host::disk::readers::Readers;
@@ -47,7 +52,7 @@ pub const LOCK: &str = "lock";
 /// thread holds the lock on the table of open files while it opens, renames or removes a file.
 #[derive(Debug)]
 struct Folder {
-    path: PathBuf,
+    directory: Arc<Directory>,
     open: Mutex<BTreeMap<FileName, Arc<OpenFile>>>,
     closer: Closer<Arc<OpenFile>>,
     /// The number of truncations, renames and removals. Each of these operations invalidates all read-ahead buffers.
@@ -71,10 +76,6 @@ pub struct RealDisk {
     awaited: Option<FileRange>,
 }
 
-/// The mode of new files that contain data. It protects them even in a directory that others can read, such as a mount
-/// point.
-pub const PRIVATE_FILE: u32 = 0o600;
-
 /// Creates a directory that only its owner can read, because the files in it need no password. An existing directory
 /// keeps its mode.
 pub fn create_private(path: &Path) -> io::Result<()> {
@@ -87,12 +88,8 @@ impl RealDisk {
     /// process has the directory open.
     pub fn open(path: &Path) -> io::Result<RealDisk> {
         create_private(path)?;
-        let lock = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .mode(PRIVATE_FILE)
-            .open(path.join(LOCK))?;
+        let directory = Arc::new(Directory::open(path)?);
+        let lock = directory.file(LOCK, OFlags::WRONLY | OFlags::CREATE)?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::Error(error)) => return Err(error),
@@ -103,7 +100,7 @@ impl RealDisk {
         }
         let (open, closer) = (Mutex::new(BTreeMap::new()), Closer::spawn()?);
         let (version, shortages, misses) = Default::default();
-        let folder = Folder { path: path.to_path_buf(), open, closer, version, shortages, misses, lock };
+        let folder = Folder { directory, open, closer, version, shortages, misses, lock };
         Ok(RealDisk {
             folder: Arc::new(folder),
             syncs: true,
@@ -136,7 +133,11 @@ impl RealDisk {
 
     /// Returns the directory's path.
     pub fn folder(&self) -> &Path {
-        &self.folder.path
+        self.folder.directory.path()
+    }
+
+    pub fn directory(&self) -> Arc<Directory> {
+        self.folder.directory.clone()
     }
 
     /// Waits until the disk has accepted or refused a write.
@@ -153,8 +154,9 @@ impl RealDisk {
 }
 
 impl Folder {
-    fn path(&self, file: FileName) -> PathBuf {
-        self.path.join(std::format!("{file}"))
+    /// Converts the error of an operation that needs a permission for `file`.
+    fn error_at(&self, file: FileName, error: io::Error) -> DiskError {
+        error_at(&self.directory.path().join(file.to_string()), error)
     }
 
     /// Returns the file `name`, opening it if necessary. If `create` is true, creates the file if it does not exist.
@@ -164,15 +166,15 @@ impl Folder {
             if let Some(open) = lock(&self.open).get(&name) {
                 return Ok(open.clone());
             }
-            let options = OpenOptions::new().read(true).write(true).create(create).mode(PRIVATE_FILE).clone();
+            let (text, flags) = (name.to_string(), if create { OFlags::CREATE } else { OFlags::empty() });
             // A backup shares its tables with the node, so write-protecting the backup write-protects them too.
-            let file = options.open(self.path(name)).or_else(|error| match error.kind() {
+            let file = self.directory.file(&text, OFlags::RDWR | flags).or_else(|error| match error.kind() {
                 std::io::ErrorKind::PermissionDenied if name.kind == FileKind::Table && !create => {
-                    std::fs::File::open(self.path(name))
+                    self.directory.file(&text, OFlags::RDONLY)
                 }
                 _ => Err(error),
             });
-            let file = file.map_err(|error| error_at(&self.path(name), error))?;
+            let file = file.map_err(|error| self.error_at(name, error))?;
             let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
             // Another thread may have opened, renamed or removed the file in the meantime.
             let table = lock(&self.open);
@@ -283,7 +285,7 @@ impl Disk for RealDisk {
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         let open = self.folder.file(file, false)?;
         let is_scrubbed = matches!(file.kind, FileKind::Table | FileKind::Manifest | FileKind::Current);
-        match is_scrubbed && matches!(self.folder.path(file).try_exists(), Ok(false)) {
+        match is_scrubbed && self.folder.directory.lacks(&file.to_string()) {
             true => Err(DiskError::NotFound),
             false => Ok(open.len()),
         }
@@ -330,8 +332,8 @@ impl Disk for RealDisk {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
-        fs::rename(self.folder.path(from), self.folder.path(to))
-            .map_err(|error| error_at(&self.folder.path(to), error))?;
+        let renamed = self.folder.directory.rename(&from.to_string(), &to.to_string());
+        renamed.map_err(|error| self.folder.error_at(to, error))?;
         let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
         let replaced = table.remove(&to);
@@ -346,8 +348,11 @@ impl Disk for RealDisk {
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
         // The file is opened first, because unlinking a closed file would free its blocks on this thread.
         let open = self.folder.file(file, false).ok();
-        match fs::remove_file(self.folder.path(file))
-            .map_err(|error| error_at(&self.folder.path(file), error))
+        match self
+            .folder
+            .directory
+            .remove(&file.to_string())
+            .map_err(|error| self.folder.error_at(file, error))
         {
             // A file that another program has deleted takes up space until it is closed.
             Err(DiskError::NotFound) if open.is_some() => {}
@@ -364,11 +369,7 @@ impl Disk for RealDisk {
     }
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.folder.path).map_err(|error| error_at(&self.folder.path, error))? {
-            let name = entry.map_err(disk_error)?.file_name();
-            files.extend(name.to_str().and_then(FileName::parse));
-        }
+        let mut files = self.folder.directory.list().map_err(|error| error_at(self.folder(), error))?;
         files.sort_unstable();
         Ok(files)
     }
@@ -377,15 +378,17 @@ impl Disk for RealDisk {
         match target {
             SyncTarget::File(file) => self.folder.file(file, false)?.sync(self.syncs),
             SyncTarget::Directory if !self.syncs => Ok(()),
-            SyncTarget::Directory => File::open(&self.folder.path)
-                .and_then(|folder| folder.sync_all())
-                .map_err(|error| error_at(&self.folder.path, error)),
+            SyncTarget::Directory => {
+                self.folder.directory.sync().map_err(|error| error_at(self.folder(), error))
+            }
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
     use crate::real::host::disk::open::AHEAD;
 
@@ -400,6 +403,29 @@ mod tests {
 
     fn sync(disk: &mut RealDisk) {
         disk.sync(SyncTarget::File(LOG)).expect("the disk works");
+    }
+
+    #[test]
+    fn a_disk_stays_in_its_directory_when_another_one_takes_the_path() {
+        let (mut disk, _) = disk("displaced");
+        let (path, aside) = (disk.folder().to_path_buf(), disk.folder().with_extension("old"));
+        let [kept, renamed] = [2, 3].map(|number| FileName::new(FileKind::Table, number));
+        assert!(!disk.directory().is_displaced());
+        fs::rename(&path, &aside).expect("the directory can be moved");
+        assert!(disk.directory().is_displaced());
+        fs::create_dir(&path).expect("the path is free");
+        fs::write(path.join(kept.to_string()), "another node's table").expect("a new file");
+        assert!(disk.directory().is_displaced());
+
+        assert_eq!((disk.append(kept, b"own"), disk.append(LOG, b"own")), (Ok(0), Ok(0)));
+        assert_eq!((disk.publish(kept, renamed), disk.remove(LOG)), (Ok(()), Ok(())));
+        assert_eq!((disk.sync(SyncTarget::Directory), disk.len(renamed)), (Ok(()), Ok(3)));
+        assert_eq!(disk.list(), Ok([renamed].into()));
+        assert_eq!(
+            fs::read(path.join(kept.to_string())).expect("it is still there"),
+            b"another node's table"
+        );
+        [path, aside].iter().for_each(|path| fs::remove_dir_all(path).expect("the directory exists"));
     }
 
     /// The zero padding remains in the log after a crash, so it must never precede any content.
@@ -462,7 +488,7 @@ mod tests {
     #[test]
     fn changes_by_other_programs_are_noticed() {
         let (mut disk, table) = (disk("meddled").0, FileName::new(FileKind::Table, 1));
-        let path = disk.folder.path(table);
+        let path = disk.folder().join(table.to_string());
         for content in ["half", "half and half"] {
             fs::write(&path, content).expect("the disk works");
             assert_eq!(disk.read_at(table, 0, &mut [0; 99]), Ok(content.len()));

@@ -67,7 +67,7 @@ pub fn count_members(data: &Path) -> io::Result<usize> {
 /// The reason a directory cannot be used as a data directory. The directory is left unchanged.
 #[derive(Debug)]
 pub enum FolderError {
-    /// The directory contains a file that a node would never create, so it must belong to another program.
+    /// The directory contains a file that a node would never create, so it may belong to another program.
     Foreign {
         path: PathBuf,
         name: OsString,
@@ -93,7 +93,8 @@ impl fmt::Display for FolderError {
             FolderError::Foreign { path, name } => {
                 write!(
                     f,
-                    "{} is not a node's data directory: it contains {}; use a new or empty directory",
+                    "{} contains {}, which does not belong to a node: if the node keeps its data there, move that \
+                     entry elsewhere; otherwise, set `data` to a new or empty directory",
                     path.display(),
                     name.display()
                 )
@@ -101,6 +102,12 @@ impl fmt::Display for FolderError {
             FolderError::Busy { path } => {
                 write!(f, "{} is in use by another node process: stop that process first", path.display())
             }
+            FolderError::Io { path, error } if path.is_dir() => write!(
+                f,
+                "cannot use {} as the data directory: {error}; make it writable for this user (check its owner, its \
+                 mode and its mount options), and restart with the same directory",
+                path.display()
+            ),
             FolderError::Io { path, error } => write!(
                 f,
                 "cannot use {} as the data directory: {error}; set `data` to a directory that this user may create or \
@@ -214,7 +221,7 @@ mod tests {
         fs::create_dir(&path).expect("the directory can be created");
         fs::write(path.join("thesis.tex"), b"years of work").expect("the file can be created");
         let error = open(&path).expect_err("the directory belongs to another program").to_string();
-        assert!(error.contains("it contains thesis.tex"), "{error}");
+        assert!(error.contains("contains thesis.tex"), "{error}");
         assert_eq!(fs::read_dir(&path).expect("the directory exists").count(), 1);
         fs::remove_dir_all(&path).expect("the directory can be removed");
     }

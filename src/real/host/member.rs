@@ -90,6 +90,7 @@ impl Member {
         let (inbox, outlet) = inbox::with_capacity(config.inbox);
         let loads = inbox.clone();
         let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
+        let gauges = Gauges::spawn(disk.directory(), seat.idle.clone(), readers)?;
         let disk = Impatient::spawn(disk)?;
         let quarantine = Quarantine::open(&config.data, node.look())?;
         let owner = Owner {
@@ -115,7 +116,7 @@ impl Member {
             founding: None,
             is_leftover: false,
             quarantine,
-            gauges: Gauges::spawn(config.data.clone(), seat.idle.clone(), readers)?,
+            gauges,
             parked: Parked::new(&config.node),
             forwards_ended: None,
         };

@@ -54,10 +54,12 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         signal::survive_hangups()?;
+        // The first process in a container would ignore a signal for which it has no handler yet.
+        let stop = stop();
         let process = Process::start(config).await?;
         let data = absolute(&config.data)?;
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");
-        process.serve(config, stop()).await
+        process.serve(config, stop).await
     })
 }
 
@@ -146,11 +148,13 @@ impl Process {
     }
 }
 
-/// Waits up to `patience` for the last `requests`, and longer while a transaction or a pipeline advances. Their queued
-/// commands run one after another, and would otherwise be left half applied.
+/// Waits up to `patience` for the last `requests`, and longer while a transaction runs or a pipeline advances. Their
+/// queued commands run one after another, and would otherwise be left half applied.
 async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
     let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.dequeued.get());
-    while tokio::time::timeout(patience, &mut requests).await.is_err() && done < traffic.dequeued.get() {
+    while tokio::time::timeout(patience, &mut requests).await.is_err()
+        && (traffic.transactions.any() || done < traffic.dequeued.get())
+    {
         if began.elapsed() > TRANSACTIONS_MAX {
             return warn!(
                 "stopping in the middle of a transaction or pipeline, which remains partly applied"
@@ -241,16 +245,30 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stop_waits_for_a_transaction_but_not_for_a_stalled_client() {
+    async fn a_stop_waits_for_a_slow_step_of_a_transaction() {
         let traffic = Traffic::default();
         let transaction = async {
+            let running = traffic.transactions.begin();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            drop(running);
+            core::future::pending::<()>().await;
+        };
+        let began = Instant::now();
+        drain(transaction, Duration::from_millis(10), &traffic).await;
+        assert!((Duration::from_millis(100)..TRANSACTIONS_MAX).contains(&began.elapsed()));
+    }
+
+    #[tokio::test]
+    async fn a_stop_waits_for_a_pipeline_but_not_for_a_stalled_client() {
+        let traffic = Traffic::default();
+        let pipeline = async {
             for _ in 0..20 {
                 traffic.dequeued.add(1);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             core::future::pending::<()>().await;
         };
-        drain(transaction, Duration::from_millis(30), &traffic).await;
+        drain(pipeline, Duration::from_millis(30), &traffic).await;
         assert_eq!(traffic.dequeued.get(), 20);
     }
 }

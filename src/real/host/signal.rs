@@ -7,13 +7,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
-/// Waits for SIGTERM, SIGINT or, if `until_eof` is true, EOF on standard input.
-pub async fn stop(until_eof: bool) {
+/// Waits for SIGTERM, SIGINT or, if `until_eof` is true, EOF on standard input. The handlers are installed at once,
+/// so a signal that arrives before the first poll counts too.
+pub fn stop(until_eof: bool) -> impl Future<Output = ()> {
+    let (terminate, interrupt) = (of(SignalKind::terminate()), of(SignalKind::interrupt()));
     let eof = end_of_input(until_eof);
-    tokio::select! {
-        () = of(SignalKind::terminate()) => {}
-        () = of(SignalKind::interrupt()) => {}
-        Ok(()) = eof => {}
+    async {
+        tokio::select! {
+            () = terminate => {}
+            () = interrupt => {}
+            Ok(()) = eof => {}
+        }
     }
 }
 
@@ -32,15 +36,11 @@ pub fn survive_hangups() -> std::io::Result<()> {
     Ok(())
 }
 
-async fn of(kind: SignalKind) {
-    match signal(kind) {
-        Ok(mut stream) => {
-            stream.recv().await;
-        }
-        Err(error) => {
-            warn!("cannot install a signal handler: {error}");
-            core::future::pending::<()>().await;
-        }
+fn of(kind: SignalKind) -> impl Future<Output = ()> {
+    let stream = signal(kind).inspect_err(|error| warn!("cannot install a signal handler: {error}"));
+    async {
+        let Ok(mut stream) = stream else { return core::future::pending().await };
+        stream.recv().await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! [`Traffic`]: a node's client traffic counters, as reported by `INFO`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -22,6 +23,21 @@ impl Count {
     }
 }
 
+/// Tells whether any task of some kind is running.
+#[derive(Debug, Default)]
+pub struct Running(Arc<()>);
+
+impl Running {
+    /// Counts a task as running until the result is dropped.
+    pub fn begin(&self) -> impl Drop + use<> {
+        self.0.clone()
+    }
+
+    pub fn any(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
 /// The totals for all client connections since the node started.
 #[derive(Debug, Default)]
 pub struct Traffic {
@@ -29,6 +45,7 @@ pub struct Traffic {
     pub commands: Count,
     /// The number of commands that have run after waiting in a transaction or being deferred in a pipeline.
     pub dequeued: Count,
+    pub transactions: Running,
     /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,
     /// The number of bytes received from clients.

@@ -67,8 +67,21 @@ pub fn run(node: &Remote, target: &Path, salvages: bool, as_json: bool) -> io::R
     // The check precedes the creation of any directory, because even an empty one would prevent the restart.
     check_outside(&before, target)?;
     place.fill(|partial| copy_members(node, &before, partial, salvages))?;
-    let warning = before.iter().find_map(|moment| moment.warning.as_deref());
+    let omitted =
+        before.first().map(|first| omitted_members(&first.folder, before.len())).transpose()?.flatten();
+    let warning = omitted.as_deref().or(before.iter().find_map(|moment| moment.warning.as_deref()));
     report(target, Made::Backup { warning }, salvages.then_some(SALVAGED), as_json)
+}
+
+/// Returns a warning if the directory `data` has more members than are `running`.
+fn omitted_members(data: &Path, running: usize) -> io::Result<Option<String>> {
+    let stored = folder::count_members(data)?;
+    Ok((stored > running).then(|| {
+        format!(
+            "the data directory has {stored} members, but only the {running} that run were copied: unless the others \
+             have left the cluster, set `members = {stored}`, restart the node and repeat the backup"
+        )
+    }))
 }
 
 /// The kind of copy that a command has made.
@@ -163,7 +176,12 @@ fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
         Err(cause) if folder::is_absent(&cause) || cause.kind() == ErrorKind::PermissionDenied => None,
         resolved => Some(resolved.map_err(|cause| error(cause.kind(), path, cause))),
     };
-    let above = std::path::absolute(target)?.ancestors().find_map(resolve).transpose()?;
+    let absolute = std::path::absolute(target)?;
+    if absolute.ancestors().any(|path| path.ends_with("..") && resolve(path).is_none()) {
+        let what = "this path has `..` after a directory that does not exist: write it without `..`";
+        return Err(error(ErrorKind::InvalidInput, target, what));
+    }
+    let above = absolute.ancestors().find_map(resolve).transpose()?;
     let folders: Vec<_> =
         members.iter().filter_map(|moment| resolve(moment.folder.as_ref())).collect::<io::Result<_>>()?;
     if above.is_some_and(|above| folders.iter().any(|folder| above.starts_with(folder))) {

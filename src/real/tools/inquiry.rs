@@ -41,7 +41,7 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
 async fn exchange(node: &Remote, line: &str) -> io::Result<String> {
     let mut stream = node.connect(PATIENCE).await?;
     let mut request = Vec::new();
-    let has_password = log_in(&mut request);
+    let has_password = log_in(&mut request)?;
     request.extend_from_slice(format!("{line}\r\nQUIT\r\n").as_bytes());
     stream.write_all(&request).await?;
     stream.flush().await?;
@@ -57,13 +57,18 @@ async fn exchange(node: &Remote, line: &str) -> io::Result<String> {
 
 /// Appends a login command with the username and password from the environment. Returns false if no password is set.
 /// A password on the command line would be visible to every user on the machine.
-pub fn log_in(out: &mut Vec<u8>) -> bool {
-    let Ok(password) = env::var(PASSWORD) else { return false };
-    let file = password.strip_prefix("file:").and_then(|path| fs::read_to_string(path).ok());
-    let password = file.map_or(password, |text| text.trim_end_matches(['\r', '\n']).to_string());
+pub fn log_in(out: &mut Vec<u8>) -> io::Result<bool> {
+    let Ok(mut password) = env::var(PASSWORD) else { return Ok(false) };
+    if let Some(path) = password.strip_prefix("file:") {
+        password = fs::read_to_string(path).map_err(|error| {
+            io::Error::other(format!(
+                "cannot read {path}: {error}; set {PASSWORD} to a file that this user may read"
+            ))
+        })?;
+    }
     let user = env::var(USER).unwrap_or_else(|_| DEFAULT.to_string());
-    command(out, &[b"AUTH", user.as_bytes(), password.as_bytes()]);
-    true
+    command(out, &[b"AUTH", user.as_bytes(), password.trim_end_matches(['\r', '\n']).as_bytes()]);
+    Ok(true)
 }
 
 /// Appends a command whose arguments may contain arbitrary bytes.

@@ -8,6 +8,9 @@ use std::string::{String, ToString};
 use std::time::SystemTime;
 use std::vec::Vec;
 
+use rand::rand_core::TryRng;
+use rand::rngs::SysRng;
+
 use crate::disk::{FileKind, FileName};
 use crate::node::cluster::notes::Notes;
 use crate::node::identity::{self, IdentityError, IdentityFlaw};
@@ -81,7 +84,7 @@ pub fn run(
             Some(inventory) => inventory.taken,
             None => path_of(member, FileName::new(FileKind::Identity, 0)).metadata()?.modified()?,
         };
-        restore_identity(member, disk, series_since(taken, config))?;
+        restore_identity(member, disk, series_since(taken, config), inventory.is_some())?;
     }
     let doubt = inventory.is_none().then(|| doubt(members.len(), configs.len()));
     let made = Made::Restore(Source::of(backup, inventory.as_ref()));
@@ -98,15 +101,20 @@ fn series_since(taken: SystemTime, config: &NodeConfig) -> u32 {
 
 /// Writes the identity from `backup` with a series that is `skipped` higher. Clients may still hold contexts and
 /// revisions from after the backup, which must not cover or outrank the writes of a restored cluster.
-fn restore_identity(backup: &Path, disk: &mut RealDisk, skipped: u32) -> io::Result<()> {
+/// `kvnode backup` marks its copy as stale, but a plain copy of a data directory has yet to be `marked`.
+fn restore_identity(backup: &Path, disk: &mut RealDisk, skipped: u32, marked: bool) -> io::Result<()> {
     let found = match identity::read(&mut ReadOnly::new(backup)) {
         Err(identity::IdentityError::Disk(cause)) => return Err(error(ErrorKind::Other, backup, cause)),
         found => found.ok().flatten(),
     };
     let mut identity = found.ok_or_else(|| error(ErrorKind::InvalidData, backup, UNUSABLE))?;
     let series = identity.series.saturating_add(skipped);
-    identity::begin_series(&mut identity, series, disk)
-        .map_err(|cause| error(ErrorKind::Other, disk.folder(), cause))
+    let (known, life) = (identity.generation, SysRng.try_next_u64().map_err(io::Error::other)?);
+    let written = match marked {
+        true => identity::begin_series(&mut identity, series, disk),
+        false => identity::raise(&mut identity, known, life, series, disk),
+    };
+    written.map_err(|cause| error(ErrorKind::Other, disk.folder(), cause))
 }
 
 /// Compares the copy of a member's files with the inventory. Reading the copy, not the backup, checks the copying too.
@@ -122,8 +130,8 @@ fn check_copy(inventory: &Inventory, index: usize, backup: &Path, target: &Path)
 /// Returns the warning for a backup without an inventory.
 fn doubt(restored: usize, configured: usize) -> String {
     let mut doubt = String::from(
-        "the backup has no inventory (an older release made it, or the inventory was lost), so a missing file or a \
-         shortened log can go unnoticed",
+        "the backup has no inventory (it is a plain copy, an older release made it, or the inventory was lost), so a \
+         missing file or a shortened log can go unnoticed",
     );
     if restored < configured {
         doubt += &format!(
@@ -187,6 +195,10 @@ fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     if config.node.node.is_some_and(|node| node != identity.node) {
         return Err(invalid(IdentityError::OtherNode { found: identity.node }));
     }
+    if folder::is_in_use(backup)? {
+        let what = "a running node uses this directory: run `kvnode backup`, and restore the result";
+        return Err(error(ErrorKind::ResourceBusy, backup, what));
+    }
     let target = &config.data;
     let disk = folder::open(target).map_err(|error| io::Error::other(error.to_string()))?;
     check_empty(target)?;
@@ -210,4 +222,34 @@ fn copy(backup: &Path, target: &Path) -> io::Result<()> {
         }
     }
     sync_folder(target)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ClusterId, Generation, NodeId};
+    use crate::node::identity::{Identity, Memory};
+
+    #[test]
+    fn a_plain_copy_is_restored_as_a_disk_that_may_lack_writes_and_votes() {
+        let path = std::env::temp_dir().join(format!("kvnode-restore-{}", std::process::id()));
+        let [mut copy, mut target] =
+            ["copy", "target"].map(|name| RealDisk::open(&path.join(name)).expect("it is new"));
+        let mut original = Identity {
+            cluster: ClusterId(7),
+            node: NodeId(1),
+            generation: Generation::nth(1),
+            birth: 1,
+            life: 1,
+            series: 1,
+            sure_since: 1,
+            memory: Memory::Whole,
+        };
+        identity::begin_series(&mut original, 5, &mut copy).expect("the disk works");
+        restore_identity(copy.folder(), &mut target, 100, false).expect("the disk works");
+        let restored = identity::read(&mut target).expect("it is readable").expect("it exists");
+        assert!(restored.memory != Memory::Whole && restored.birth != original.birth, "{restored:?}");
+        assert!(restored.series >= 105);
+        std::fs::remove_dir_all(path).expect("the directory exists");
+    }
 }

@@ -9,7 +9,7 @@ use std::string::ToString;
 use std::vec::Vec;
 
 use crate::disk::FileName;
-use crate::real::host::disk::PRIVATE_FILE;
+use crate::real::host::disk::directory::PRIVATE_FILE;
 
 /// The number of bytes written to a file between syncs.
 const PIECE: u64 = 512 << 10;

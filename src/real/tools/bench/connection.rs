@@ -189,7 +189,7 @@ impl Connection {
 
     async fn converse(&mut self) -> io::Result<()> {
         let mut stream = self.run.nodes[self.node % self.run.nodes.len()].connect(PATIENCE).await?;
-        if log_in(&mut self.output) {
+        if log_in(&mut self.output)? {
             self.open.push_back(Open { what: What::LogIn, key: 0, since: Instant::now() });
         }
         let (run, number) = (self.run.clone(), self.next % self.run.ticks.len() as u64);

@@ -64,13 +64,15 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
         // This request catches a wrong address or a missing password early.
         runtime.block_on(ask(node, "ECHO ready"))?;
     }
-    let (mut stop, mut is_stopped) = (pin!(signal::stop(false)), false);
+    let stop = {
+        let _context = runtime.enter();
+        signal::stop(false)
+    };
+    let (mut stop, mut is_stopped) = (pin!(stop), false);
     let mut is_interrupted = |wait| {
         is_stopped = is_stopped || runtime.block_on(async { timeout(wait, &mut stop).await }).is_ok();
         is_stopped
     };
-    // The first call installs the signal handlers.
-    is_interrupted(Duration::ZERO);
     if plan.mix.reads() && !plan.is_loaded {
         let loading = Plan { rate: None, duration: LOADING, ..plan.clone() };
         let (tally, run) =
@@ -79,10 +81,12 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
             return Err(io::Error::other("interrupted while writing the keys; try again with fewer --keys"));
         }
         if let Some((word, count)) = tally.errors.first_key_value() {
-            return Err(io::Error::other(format!(
-                "{count} of {} keys could not be written: {word}; try again with fewer --connections",
-                plan.keys
-            )));
+            let advice = match word.as_str() {
+                "REJECTED" => "check --value-bytes against limits.value_max, and see `kvnode cluster status`",
+                _ => "try again with fewer --connections",
+            };
+            let what = format!("{count} of {} keys could not be written: {word}; {advice}", plan.keys);
+            return Err(io::Error::other(what));
         }
     }
     let (tally, run) =

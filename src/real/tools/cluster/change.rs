@@ -35,6 +35,27 @@ pub fn lost_majority(reply: &Value) -> Option<String> {
     ))
 }
 
+/// Warns of each node that has taken the address of a member whose keys exist nowhere else.
+pub fn displaced_copies(members: &[Value]) -> String {
+    let mut warnings = String::new();
+    for new in
+        members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null() && it["old_data"] != true)
+    {
+        let is_displaced = |old: &&Value| {
+            old["address"] == new["address"] && old["only_copy"] == true && old["state"] != "up"
+        };
+        warnings.extend(members.iter().filter(is_displaced).map(|old| {
+            format!(
+                "WARNING: {} has started at the address of {}, which has the only copy of its keys.\n\
+                 Stop the process and put that member's directory back, or restore a backup.\n",
+                text(&new["node"]),
+                text(&old["node"])
+            )
+        }));
+    }
+    warnings
+}
+
 /// Describes the nodes that are waiting to replace the member whose address they have taken.
 pub fn successors(members: &[Value]) -> String {
     let newcomers = members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null());
@@ -57,11 +78,7 @@ pub fn successors(members: &[Value]) -> String {
             ));
         }
         if tenant["only_copy"] == true && tenant["state"] != "up" {
-            return Some(format!(
-                "WARNING: {new} has started at the address of {old}, which has the only copy of its keys.\n\
-                 Stop the process and put that member's directory back, or restore a backup.\n\
-                 To abandon these keys for good, run\n    kvnode cluster add {new}\n"
-            ));
+            return Some(format!("To abandon the keys of {old} for good, run\n    kvnode cluster add {new}\n"));
         }
         Some(format!(
             "{new} has the address of {old}. If both are running, correct `advertise` on {new}.\n\
@@ -209,7 +226,9 @@ mod tests {
                 "node": "n1", "address": "a", "state": "down",
                 "slots": slots, "awaited": slots.is_none(), "only_copy": is_only,
             });
-            successors(&[old, serde_json::json!({ "address": "a", "state": "up" })]).contains("abandon")
+            let members = [old, serde_json::json!({ "address": "a", "state": "up" })];
+            assert_eq!(displaced_copies(&members).contains("put that member's directory back"), is_only);
+            successors(&members).contains("abandon")
         };
         assert_eq!([(true, Some(9)), (true, None), (false, Some(9))].map(warns), [true, true, false]);
     }

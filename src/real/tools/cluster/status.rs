@@ -8,7 +8,8 @@ use std::vec::Vec;
 use serde_json::Value;
 
 use crate::real::tools::cluster::change::{
-    blocked_joins, change, former_keepers, lost_majority, outdated, restore_wait, successors,
+    blocked_joins, change, displaced_copies, former_keepers, lost_majority, outdated, restore_wait,
+    successors,
 };
 use crate::real::tools::cluster::fields::{list, size, spaced, span, text};
 use crate::real::tools::cluster::health::{
@@ -78,7 +79,8 @@ pub fn status(reply: &Value) -> String {
         out += &change(reply);
     }
     let successors = || (reply["layouts_full"] != true).then(|| successors(members));
-    out + &former_keepers(members) + &lost_majority(reply).or_else(successors).unwrap_or_default()
+    out += &(former_keepers(members) + &displaced_copies(members));
+    out + &lost_majority(reply).or_else(successors).unwrap_or_default()
 }
 
 fn table(members: &[Value]) -> String {

@@ -1,0 +1,83 @@
+//! [`Directory`]: an open data directory.
+//!
+//! An operator may move the directory, unmount it, or mount another one over it while the node runs. Files are
+//! therefore opened relative to a descriptor. With a path, the node would write into a directory that it has not
+//! locked.
+
+use std::ffi::CStr;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::vec::Vec;
+
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatVfs, fstatvfs, openat, renameat, statat, unlinkat};
+use rustix::io::Errno;
+
+use crate::disk::FileName;
+
+/// The mode of new files that contain data. It protects them even in a directory that others can read, such as a mount
+/// point.
+pub const PRIVATE_FILE: u32 = 0o600;
+
+#[derive(Debug)]
+pub struct Directory {
+    path: PathBuf,
+    handle: File,
+}
+
+impl Directory {
+    pub fn open(path: &Path) -> io::Result<Directory> {
+        Ok(Directory { path: path.to_path_buf(), handle: File::open(path)? })
+    }
+
+    /// Returns the path under which the directory was opened.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns whether that path now leads nowhere, or to another directory.
+    pub fn is_displaced(&self) -> bool {
+        match (self.path.metadata(), self.handle.metadata()) {
+            (Ok(there), Ok(own)) => (there.dev(), there.ino()) != (own.dev(), own.ino()),
+            (Err(error), _) => error.kind() == io::ErrorKind::NotFound,
+            _ => false,
+        }
+    }
+
+    pub fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
+        let mode = Mode::from_bits_truncate(PRIVATE_FILE as _);
+        Ok(openat(&self.handle, name, flags | OFlags::CLOEXEC, mode)?.into())
+    }
+
+    /// Returns whether a file is known not to exist.
+    pub fn lacks(&self, name: &str) -> bool {
+        matches!(statat(&self.handle, name, AtFlags::empty()), Err(Errno::NOENT))
+    }
+
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        Ok(renameat(&self.handle, from, &self.handle, to)?)
+    }
+
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        Ok(unlinkat(&self.handle, name, AtFlags::empty())?)
+    }
+
+    /// Returns the node's files, in no particular order.
+    pub fn list(&self) -> io::Result<Vec<FileName>> {
+        let parse = |name: &CStr| name.to_str().ok().and_then(FileName::parse);
+        let mut files = Vec::new();
+        for entry in Dir::read_from(&self.handle)? {
+            files.extend(parse(entry?.file_name()));
+        }
+        Ok(files)
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        self.handle.sync_all()
+    }
+
+    pub fn file_system(&self) -> io::Result<StatVfs> {
+        Ok(fstatvfs(&self.handle)?)
+    }
+}
