@@ -65,7 +65,7 @@ fn keys_above_a_lowered_limit_can_still_shrink_and_expire() {
     assert!(client.call(&["RENAME", "hash", "ready"]).is_error());
     assert!(client.call(&["MSET", "ready", "2", "text", &large[..2_000]]).is_error());
     client.call(&["MULTI"]);
-    client.call(&["DEL", "ready", ""]);
+    client.call(&["MSET", "ready", "3", "", "4"]);
     client.call(&["EXEC"]);
     assert_eq!(client.call(&["GET", "ready"]), Value::from("1"));
 }

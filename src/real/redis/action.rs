@@ -60,10 +60,11 @@ pub enum Action {
 }
 
 impl Action {
-    /// Rejects a write to several keys as a whole if one of its parts can never succeed.
+    /// Rejects a write to several keys as a whole if one of its parts can never succeed. `DEL` skips such keys instead.
     pub fn within_limits(self, value_max: u32) -> Action {
-        let Action::Ask { requests, .. } = &self else { return self };
-        let mut writes = requests.iter().filter(|request| requests.len() > 1 && request.command.is_write());
+        let Action::Ask { requests, shape, .. } = &self else { return self };
+        let is_batch = requests.len() > 1 && *shape != Shape::Del;
+        let mut writes = requests.iter().filter(|request| is_batch && request.command.is_write());
         match writes.find_map(|request| check_sizes(request, value_max).err()) {
             Some(why) => Action::Reply(Value::Error(reply::error(&Outcome::Rejected(why)))),
             None => self,

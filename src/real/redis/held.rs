@@ -14,7 +14,7 @@ use crate::node::request::Outcome;
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The result of a read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Held {
     pub content: Content,
     /// The context covering the versions that were read. It may be empty if the request did not ask for a context.
@@ -26,8 +26,9 @@ pub struct Held {
 }
 
 /// The value of a key. To a Redis client, plain values, counters and registers are all strings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Content {
+    #[default]
     Nothing,
     Text(Bytes),
     /// The members of a set, in byte order.

@@ -8,6 +8,7 @@ use std::vec::Vec;
 
 use tracing::warn;
 
+use crate::causal::types::part::OVERHEAD;
 use crate::node::request::{Options, Outcome, Rejection};
 use crate::real::redis::held::{Held, WRONG_TYPE};
 use crate::real::redis::resp::Value;
@@ -25,7 +26,7 @@ pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
     assert!(!outcomes.as_ref().is_empty(), "each command must have at least one request");
     match shape {
         Shape::KvGet => one(outcomes, siblings),
-        Shape::Get => one(outcomes, |outcome| text_of(Held::of(outcome).map_err(|failure| error(&failure))?)),
+        Shape::Get => one(outcomes, |outcome| text_of(held(outcome).map_err(|failure| error(&failure))?)),
         Shape::Look(how) => one(outcomes, |outcome| show(outcome, how)),
         Shape::Each(how) => {
             let shown = outcomes.into_iter().map(|outcome| match outcome {
@@ -38,7 +39,7 @@ pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
         Shape::Exists => {
             let exists = |outcome| match outcome {
                 Outcome::Rejected(Rejection::Type { .. }) => Ok(1),
-                _ => Held::of(outcome).map(|held| i64::from(held.exists())),
+                _ => held(outcome).map(|held| i64::from(held.exists())),
             };
             let count: Result<i64, Outcome> = outcomes.into_iter().map(exists).sum();
             count.map_or_else(|failure| Value::Error(error(&failure)), Value::Integer)
@@ -57,8 +58,16 @@ fn one(outcomes: impl Outcomes, reply: impl FnOnce(Outcome) -> Result<Value, Str
     reply(outcome).unwrap_or_else(Value::Error)
 }
 
+/// Returns the result of a read. An empty or overlong key cannot be written, so it does not exist.
+fn held(outcome: Outcome) -> Result<Held, Outcome> {
+    match outcome {
+        Outcome::Rejected(Rejection::KeyLength { .. }) => Ok(Held::default()),
+        _ => Held::of(outcome),
+    }
+}
+
 fn show(outcome: Outcome, how: &Show) -> Result<Value, String> {
-    Held::of(outcome).map(|held| how.reply(held)).map_err(|failure| error(&failure))
+    held(outcome).map(|held| how.reply(held)).map_err(|failure| error(&failure))
 }
 
 /// Returns a function that replies with a key's string value, or nil if the key does not exist.
@@ -126,6 +135,7 @@ fn written(shape: &Shape, outcomes: impl Outcomes) -> Value {
                 return Value::Array(name.into_iter().chain(counts).collect());
             }
             Outcome::Written { result, .. } => (written, sum) = (written + 1, sum + result),
+            Outcome::Rejected(Rejection::KeyLength { .. }) if *shape == Shape::Del => {}
             // If several requests failed, an unknown outcome takes precedence, because that write may have been
             // applied.
             other => match failure {
@@ -195,9 +205,10 @@ pub fn error(outcome: &Outcome) -> String {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
         Outcome::Rejected(Rejection::Overflow) => "ERR increment or decrement would overflow".to_owned(),
         Outcome::Rejected(rejection @ Rejection::Large { .. }) => format!(
-            "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. Split a large set \
-             or hash into several keys. If a counter is full, copy its value to a new key and delete the old one. \
-             Deleted counter fields take room until they are swept, so use a new hash for each period"
+            "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. Each member or \
+             field takes {OVERHEAD} extra bytes, so split a large set or hash into several keys. If a counter is full, \
+             copy its value to a new key and delete the old one. Deleted counter fields take room until they are \
+             swept, so use a new hash for each period"
         ),
         Outcome::Rejected(rejection @ (Rejection::ValueLength { .. } | Rejection::Edits { .. })) => {
             format!("REJECTED {rejection}; limits.value_max in the node's configuration sets the limit")

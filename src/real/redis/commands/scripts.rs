@@ -55,7 +55,9 @@ fn run(
     let (keys, args) = args[1..].split_at_checked(count).ok_or(TOO_FEW)?;
     let [key] = keys else { return Err(SEVERAL.to_owned()) };
     let refusal = (!strong.cover(key)).then(|| {
-        std::format!("UNSUPPORTED a script needs a key that begins with {strong}, not '{}'", quoted(key))
+        std::format!(
+            "UNSUPPORTED a script needs a key that begins with {strong}, not '{}', and can use only string commands",
+            quoted(key))
     });
     let (key, args) = (Bytes::new(key), owned(args));
     if let Some(refusal) = refusal.as_ref().filter(|_| !may_be_idiom(&args)) {
