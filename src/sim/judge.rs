@@ -236,6 +236,9 @@ impl Judge {
             // A slot that moves before the node notices the loss may never receive the lost writes.
             let is_curable = restores_next(world) && lost.versions.is_empty() && !is_moving(world);
             self.ghost.note(harm, lost);
+            if is_replaced {
+                self.ghost.note_replacement(*host);
+            }
             if is_curable {
                 self.ghost.note_old_copy();
             }

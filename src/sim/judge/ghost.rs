@@ -73,6 +73,8 @@ struct Noticed {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
+    /// For each host whose node has been replaced, the number of harms up to and including its latest replacement.
+    successions: SortedMap<usize, usize>,
     /// The indices of the harms that a rebuild undoes, and how the node noticed each of them.
     old_copies: SortedMap<usize, Option<Noticed>>,
     /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
@@ -215,6 +217,16 @@ impl Ghost {
     /// Returns whether a fault has damaged the disk of `node`.
     pub fn was_harmed(&self, node: usize) -> bool {
         self.harms.iter().any(|harm| harm.node == node)
+    }
+
+    /// Returns whether a fault has damaged the disk of the node that runs on `host` now, rather than a predecessor's.
+    pub fn was_tenant_harmed(&self, host: usize) -> bool {
+        self.harms[self.successions.get(&host).copied().unwrap_or(0)..].iter().any(|harm| harm.node == host)
+    }
+
+    /// Records that the latest harm has replaced the node on `host`.
+    pub fn note_replacement(&mut self, host: usize) {
+        self.successions.insert(host, self.harms.len());
     }
 
     /// Records that a fault has damaged `node`'s disk.

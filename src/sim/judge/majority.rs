@@ -46,7 +46,9 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
         let stays =
             |host: usize| !world.scenario().removes(host) && world.hosts()[host].config().join != Join::Spare;
         layouts.iter().all(|layout| layout.member(*node).is_some())
-            && host_of(*node).is_some_and(|host| host != harmed && !ghost.was_harmed(host) && stays(host))
+            && !world.is_replaced(*node)
+            && host_of(*node)
+                .is_some_and(|host| host != harmed && !ghost.was_tenant_harmed(host) && stays(host))
     };
     match layouts.iter().take(1).flat_map(Layout::nodes).filter(votes).count() {
         0 => Majority::Lost,

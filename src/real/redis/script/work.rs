@@ -16,19 +16,12 @@ use crate::real::redis::script::pattern::{STEPS_MAX, Search};
 const ELEMENTS_MAX: f64 = 2e7;
 /// The maximum number of nil elements that a call may shift. Shifting one can rehash the whole table.
 const HOLES_MAX: usize = 16;
-/// The maximum total length of the strings that a call may convert to numbers. One string can be passed many times.
-const DIGITS_MAX: usize = 32 << 20;
 
 type Check = fn(&Args) -> bool;
 
 /// The checked functions, each with its library and a check that its arguments are harmless.
-const CHECKED: [(&str, &str, Check); 13] = [
+const CHECKED: [(&str, &str, Check); 8] = [
     ("_G", "unpack", |args| args.are_small(&[1, 2])),
-    ("math", "max", |args| args.are_short()),
-    ("math", "min", |args| args.are_short()),
-    ("math", "random", |args| args.are_short()),
-    ("string", "char", |args| args.are_short()),
-    ("string", "format", |args| args.are_short()),
     ("table", "insert", |args| args.values.len() < 3 || args.can_shift()),
     ("table", "remove", |args| args.can_shift()),
     ("string", "rep", |args| args.are_small(&[1])),
@@ -102,12 +95,6 @@ impl Args<'_> {
         let length = self.values.first().and_then(LuaValue::as_table).map_or(0, Table::raw_len);
         let numbers = places.iter().filter_map(|&place| self.number(place));
         numbers.chain([length as f64]).all(|number| number.abs() <= ELEMENTS_MAX)
-    }
-
-    /// Checks a call that may convert each of its arguments to a number.
-    fn are_short(&self) -> bool {
-        let strings = self.values.iter().filter_map(LuaValue::as_string);
-        strings.map(|text| text.as_bytes().len()).sum::<usize>() <= DIGITS_MAX
     }
 
     /// Checks a call that shifts a table's elements, starting at the position in the second argument.
