@@ -439,7 +439,7 @@ impl Served {
             };
             let stop = stop.clone();
             thread::spawn(move || {
-                serve::run(&config, || async move { stop.notified().await }).expect("the node should run");
+                serve::run(&config, || stop.notified()).expect("the node should run");
             })
         });
         let threads = threads.collect();

@@ -12,7 +12,6 @@ use std::vec::Vec;
 use std::{env, eprintln, format, io};
 
 use clap::{Args, Parser, Subcommand};
-use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
@@ -182,13 +181,12 @@ struct Folder {
 
 /// Returns the log filter that `text`, the value of `KVNODE_LOG`, specifies.
 fn log_filter(text: &str) -> Result<Targets, String> {
-    let items: Vec<&str> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
-    if items.is_empty() {
-        return Ok(Targets::new().with_default(Level::INFO));
-    }
-    // `Targets` would take a misspelled level for the name of a module, and log nothing.
-    let is_valid = |item: &&str| item.contains('=') || item.parse::<LevelFilter>().is_ok();
-    items.join(",").parse().ok().filter(|_| items.iter().all(is_valid)).ok_or_else(|| {
+    // A level in `text` overrides the default.
+    let items = ["info"].into_iter().chain(text.split(',').map(str::trim)).filter(|item| !item.is_empty());
+    // `Targets` would take a misspelled level for the name of a module.
+    let is_valid = |item: &str| item.contains(['=', ':']) || item.parse::<LevelFilter>().is_ok();
+    let is_meant = items.clone().all(is_valid);
+    items.collect::<Vec<_>>().join(",").parse().ok().filter(|_| is_meant).ok_or_else(|| {
         format!(
             "kvnode: KVNODE_LOG={text}: expected a level (error, warn, info, debug, trace or off), or a list of \
              modules with their levels, such as info,kvsim::real::peers=debug"
@@ -301,6 +299,8 @@ fn finish(result: Result<(), impl core::fmt::Display>) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+
     use super::*;
 
     #[test]
@@ -312,7 +312,7 @@ mod tests {
     fn a_mistake_in_the_log_level_never_silences_the_log() {
         let warns =
             |text| log_filter(text).map(|filter| filter.would_enable("kvsim::real", &Level::WARN)).ok();
-        assert_eq!(["", "debug ", "WARN", "off, kvsim=info"].map(warns), [Some(true); 4]);
+        assert_eq!(["", "debug ", "WARN", "off, kvsim=info", "other=debug"].map(warns), [Some(true); 5]);
         assert_eq!(["warning", "info,verbose", "kvsim=loud"].map(warns), [None; 3]);
         assert_eq!(warns("off"), Some(false));
     }

@@ -226,7 +226,7 @@ impl PeerClocks {
             let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
             // The peers that still reply can uphold the established time while the others are down.
             established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
-                || votes >= self.votes_needed(view, config)
+                || votes >= self.votes_needed(time < now.wall, view, config)
         };
         // The shortest round trip gives the most precise time.
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
@@ -239,16 +239,15 @@ impl PeerClocks {
     }
 
     /// Returns how many peers can outvote this node: a majority of the machines, or a full sample of a large cluster.
-    /// A machine that is down and has not voted does not count. A replacement would otherwise need its predecessor.
-    fn votes_needed(&self, view: &ClusterView, config: &Config) -> usize {
-        let mut machines = Vec::from([&config.site]);
-        for (card, is_up) in view.members() {
-            let votes = is_up || self.replies.iter().any(|reply| reply.from == card.node);
-            if votes
-                && card.node != view.own_news().card.node
-                && machines.len() < 2 * PEERS_MAX
-                && !machines.iter().any(|site| site.shares_host(&card.site))
-            {
+    /// A machine that has been replaced does not count. Nor does one that is down if the vote `turns_back` the time,
+    /// which deletes nothing.
+    fn votes_needed(&self, turns_back: bool, view: &ClusterView, config: &Config) -> usize {
+        let (members, mut machines) = (view.members(), Vec::from([&config.site]));
+        for &(card, is_up) in members.iter().filter(|(card, _)| card.node != view.own_news().card.node) {
+            let is_absent = !is_up && self.replies.iter().all(|reply| reply.from != card.node);
+            let is_replaced = || members.iter().any(|&(other, is_up)| is_up && other.address == card.address);
+            let is_new = || !machines.iter().any(|site| site.shares_host(&card.site));
+            if machines.len() < 2 * PEERS_MAX && !(is_absent && (turns_back || is_replaced())) && is_new() {
                 machines.push(&card.site);
             }
         }
@@ -316,7 +315,8 @@ pub fn can_tell_time(node: NodeId, view: &ClusterView, config: &Config) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::Bench;
+    use crate::member::gossip::{Accusation, Gossip};
+    use crate::node::testing::{Bench, card, gossip};
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -358,8 +358,26 @@ mod tests {
         }
         let needed = [1, 3, 4, 7, 30]
             .map(Bench::new)
-            .map(|it| PeerClocks::default().votes_needed(&it.view, &it.shared.config));
+            .map(|it| PeerClocks::default().votes_needed(false, &it.view, &it.shared.config));
         assert_eq!(needed, [2, 2, 3, 4, 6]);
+    }
+
+    #[test]
+    fn a_machine_that_is_down_counts_against_a_later_time_unless_it_has_been_replaced() {
+        let needed = |address_of: u64| {
+            let (mut bench, mut dead) = (Bench::new(3), gossip(4, 1, Default::default()));
+            dead.sender.card.address = card(address_of).address;
+            bench.view.merge(NodeId(4), &dead, bench.now.mono);
+            let accusation = Accusation { accused: NodeId(4), generation: Generation::nth(1), heartbeat: 1 };
+            for observer in [2, 3] {
+                let report =
+                    Gossip { accusations: [accusation].into(), ..gossip(observer, 2, Default::default()) };
+                bench.view.merge(NodeId(observer), &report, bench.now.mono);
+            }
+            [true, false]
+                .map(|back| PeerClocks::default().votes_needed(back, &bench.view, &bench.shared.config))
+        };
+        assert_eq!([4, 1, 2].map(needed), [[2, 3], [2, 2], [2, 2]]);
     }
 
     #[test]

@@ -150,6 +150,21 @@ fn a_backup_is_called_verified_only_if_it_matches_its_inventory() {
     assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("value"));
 }
 
+/// The backup would otherwise combine the node's description of its files with the files of another directory.
+#[test]
+fn a_node_whose_directory_has_been_moved_goes_on_but_refuses_a_backup() {
+    let scratch = Scratch::new();
+    let mut node = alone(&scratch);
+    let (aside, target) = (scratch.0.join("aside"), scratch.0.join("backup"));
+    fs::rename(node.data(), &aside).expect("it is writable");
+    assert_eq!(node.connect().call(&["SET", "key", "later"]), Value::from("OK"));
+    assert_fails(&run(&["backup", text(&target), "--node", &node.client.to_string()]), "no longer leads to");
+    node.kill();
+    fs::rename(aside, node.data()).expect("it is writable");
+    node.start();
+    assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("later"));
+}
+
 #[test]
 fn a_directory_receives_one_backup_at_a_time_and_an_interrupted_backup_is_replaced() {
     let scratch = Scratch::new();

@@ -23,6 +23,8 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::Answer;
 
+const DISPLACED: &str = "the `data` path no longer leads to the node's directory: put it back, and retry";
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Moment {
     /// The path to the data directory.
@@ -47,7 +49,13 @@ impl Moment {
 
 /// Returns this member's line in the reply to `KV.BACKUP`.
 pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
-    let text = disk.settled().and_then(moment).map_err(|error| error.to_string()).and_then(|moment| {
+    let found = disk.settled().map_err(|error| error.to_string()).and_then(|disk| {
+        match disk.directory().is_displaced() {
+            true => Err(DISPLACED.into()),
+            false => moment(disk).map_err(|error| error.to_string()),
+        }
+    });
+    let text = found.and_then(|moment| {
         let moment =
             Moment { address: Some(look.config().address.to_string()), warning: warning(look), ..moment };
         // Serialisation fails if the path is not valid UTF-8.

@@ -91,8 +91,8 @@ impl Member {
         let loads = inbox.clone();
         let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
         let gauges = Gauges::spawn(disk.directory(), seat.idle.clone(), readers)?;
+        let quarantine = Quarantine::open(disk.directory(), node.look())?;
         let disk = Impatient::spawn(disk)?;
-        let quarantine = Quarantine::open(&config.data, node.look())?;
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,

@@ -16,9 +16,10 @@
 
 use std::boxed::Box;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use tracing::{info, warn};
 
@@ -29,6 +30,7 @@ use crate::node::look::Look;
 use crate::node::message::Message;
 use crate::node::outbox::{Send, Target};
 use crate::node::wire::Sender;
+use crate::real::host::disk::directory::Directory;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 
@@ -66,8 +68,8 @@ pub enum Verdict {
 
 #[derive(Debug, Default)]
 pub struct Quarantine {
-    /// The marker's path, or `None` if the node is not in quarantine.
-    marker: Option<PathBuf>,
+    /// The directory that has the marker, or `None` if the node is not in quarantine.
+    marker: Option<Arc<Directory>>,
     /// The addresses whose gossip has been passed to the node.
     cleared: BTreeSet<Address>,
     /// Since when the node has been in contact with its own cluster and no other.
@@ -93,8 +95,8 @@ pub fn mark(folder: &Path, is_whole_cluster: bool) -> io::Result<()> {
 }
 
 impl Quarantine {
-    pub fn open(folder: &Path, look: Look) -> io::Result<Quarantine> {
-        let marker = folder.join(MARKER);
+    pub fn open(directory: Arc<Directory>, look: Look) -> io::Result<Quarantine> {
+        let marker = directory.path().join(MARKER);
         if !marker.try_exists()? {
             return Ok(Quarantine::default());
         }
@@ -107,7 +109,7 @@ impl Quarantine {
                  may be unable to vote on strong keys"
             );
         }
-        Ok(Quarantine { marker: Some(marker), waits_under, ..Quarantine::default() })
+        Ok(Quarantine { marker: Some(directory), waits_under, ..Quarantine::default() })
     }
 
     /// Returns whether the node still waits for members that have joined since the backup. A newer layout ends the
@@ -200,11 +202,11 @@ impl Quarantine {
     }
 
     fn lift(&mut self) {
-        let Some(marker) = core::mem::take(self).marker else { return };
+        let Some(directory) = core::mem::take(self).marker else { return };
         // A disk that hangs must not block the node's thread.
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = fs::remove_file(&marker) {
-                warn!("cannot delete {}: {error}", marker.display());
+            if let Err(error) = directory.remove(MARKER) {
+                warn!("cannot delete {}: {error}", directory.path().join(MARKER).display());
             }
         });
     }

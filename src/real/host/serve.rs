@@ -46,7 +46,7 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 ///
 /// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
 /// directory before opening any data file, and checks which node owns the data before writing.
-pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
+pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) -> Result<(), ServeError> {
     if !clock::is_set() {
         return Err(ServeError::Clock);
     }
@@ -54,12 +54,13 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         signal::survive_hangups()?;
-        // The first process in a container would ignore a signal for which it has no handler yet.
-        let stop = stop();
+        // The first process in a container would ignore a signal for which it has no handler yet. Any other
+        // process dies of it, which also ends a start that hangs.
+        let early = (std::process::id() == 1).then(&stop);
         let process = Process::start(config).await?;
         let data = absolute(&config.data)?;
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");
-        process.serve(config, stop).await
+        process.serve(config, early.unwrap_or_else(stop)).await
     })
 }
 

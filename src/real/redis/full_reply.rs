@@ -15,7 +15,7 @@ use std::string::ToString;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::node::request::{Found, Outcome, Sources};
+use crate::node::request::{Found, Outcome, Rejection, Sources};
 use crate::real::redis::reply::Outcomes;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Shape;
@@ -56,6 +56,7 @@ pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
                 result => found(&context, sources, ("result", result)),
             }
         }
+        (failure @ Outcome::Rejected(Rejection::KeyLength { .. }), _) => Value::Error(reply::error(failure)),
         _ => reply::reply(shape, outcomes),
     }
 }

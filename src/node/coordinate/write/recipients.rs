@@ -34,7 +34,10 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
         |node| write.tally.seat_counts(node),
         ctx,
     );
-    if let Some(at) = absent.iter().position(|&node| ctx.is_gone(node) && write.tally.can_spare(node)) {
+    // A coordinator that stands in may be unable to take any other seat.
+    let is_needless =
+        |&node: &NodeId| write.source == Source::Data && ctx.is_gone(node) && write.tally.can_spare(node);
+    if let Some(at) = absent.iter().position(is_needless) {
         write.tally.excuse(absent.remove(at));
     }
     let mut standing = stand_ins(placement, slot, absent, ctx);
