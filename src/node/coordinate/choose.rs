@@ -62,11 +62,11 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
 pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> Option<NodeId> {
     let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
     let overdue = probe_overdue(&replicas, key, ctx);
-    // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
     let is_ordinary = !route.placement.is_strong(key);
     let slow = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
     replicas.order_by_key(|&node| {
-        let is_fetching = is_ordinary && ctx.view.standing(node).transfer.is_some();
+        // Such a node may be unable to coordinate an edit, and frames for it queue up behind the data.
+        let is_fetching = ctx.view.standing(node).transfer.is_some();
         (
             tried.contains(&node),
             overdue.contains(&node),
