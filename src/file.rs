@@ -38,7 +38,7 @@ impl Problem {
     /// The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
         let (message, text) = match self.bare_password(text) {
-            Some((before, rest)) => ("invalid type: string", before.to_string() + &starred(rest)),
+            Some((before, rest)) => ("invalid type", before.to_string() + &starred(rest)),
             None => (&*self.message, text.to_string()),
         };
         let text = &*masked(&text);
@@ -57,11 +57,11 @@ impl Problem {
         Renderer::plain().render(&[report])
     }
 
-    /// Splits `text` at the error if a string stands in place of a user's table. That string is probably a password.
+    /// Splits `text` at the error if another value stands in place of a table of users. It probably holds a password.
     fn bare_password<'a>(&self, text: &'a str) -> Option<(&'a str, &'a str)> {
         let (before, rest) = text.split_at_checked(self.span.as_ref()?.start)?;
-        let is_string = self.message.starts_with("invalid type: string");
-        (is_string && self.allowed.as_deref() == Some("a table") && before.contains("users"))
+        let is_mistyped = self.message.starts_with("invalid type");
+        (is_mistyped && self.allowed.as_deref() == Some("a table") && before.contains("users"))
             .then_some((before, rest))
     }
 }
@@ -69,12 +69,13 @@ impl Problem {
 /// Hides the passwords and secrets in `text`, because diagnostics end up in logs. Keeps the length.
 fn masked(text: &str) -> String {
     let toggles = |part: &str| (part.matches("\"\"\"").count() + part.matches("'''").count()) % 2 == 1;
-    let (mut awaits_value, mut is_in_string) = (false, false);
+    let (mut awaits_value, mut is_in_string, mut is_in_list) = (false, false, false);
     let mask = |line: &str| {
         let (shown, hidden) = if awaits_value || is_in_string { ("", line) } else { split_at_secret(line) };
         is_in_string ^= toggles(hidden);
-        awaits_value =
-            hidden.trim().is_empty() && (awaits_value || !hidden.is_empty() && shown.contains('='));
+        is_in_list = (is_in_list || hidden.trim_start().starts_with('[')) && !hidden.contains(']');
+        awaits_value = is_in_list
+            || hidden.trim().is_empty() && (awaits_value || !hidden.is_empty() && shown.contains('='));
         shown.to_string() + &starred(hidden)
     };
     text.split_inclusive('\n').map(mask).collect()
@@ -84,7 +85,13 @@ fn masked(text: &str) -> String {
 fn split_at_secret(line: &str) -> (&str, &str) {
     let lower = line.to_ascii_lowercase();
     // A misspelled name is a likely reason for the diagnostic.
-    let misspelled = ["pas", "pwd", "secr"].iter().filter_map(|part| lower.split_once('=')?.0.find(part));
+    let is_in_name = |&at: &usize| {
+        let rest =
+            lower[at..].trim_start_matches(|it: char| it.is_ascii_alphanumeric() || "_-'\" ".contains(it));
+        rest.starts_with('=') || !lower[..at].contains('=') && rest.contains('=')
+    };
+    let parts = ["pas", "pwd", "secr", "private"].into_iter().flat_map(|part| lower.match_indices(part));
+    let misspelled = parts.map(|(at, _)| at).filter(is_in_name);
     let names = ["password", "secret", "requirepass"].iter().filter_map(|name| lower.find(name));
     let name = names.chain(misspelled).min();
     // The line may be in the syntax of another program.
@@ -135,7 +142,7 @@ fn split_expected(message: &str) -> (String, Option<String>) {
         "a sequence" => "a list in square brackets; a list of tables needs double brackets, as in [[fault]]",
         "a string" => "a quoted string",
         "a boolean" => "true or false",
-        other if other.starts_with("struct ") => "a table",
+        other if other == "a map" || other.starts_with("struct ") => "a table",
         other => other.strip_prefix("one of ").unwrap_or(other),
     };
     (wrong.into(), Some(expected.to_string()))
@@ -212,5 +219,11 @@ mod tests {
         for start in ["password = ", "password: ", "PASSWORD=", "requirepass ", "pasword = ", "pwd="] {
             assert_eq!(masked(&format!("{start}ab=c")), format!("{start}****"));
         }
+        for text in
+            ["users.x = { passwd = 'hunter' }", "password = [\n'x',\n'hunter'\n]", "private_key = 'hunter'"]
+        {
+            assert!(!masked(text).contains("hunter"), "{text}");
+        }
+        assert_eq!(masked("zone = 'el-paso'"), "zone = 'el-paso'");
     }
 }

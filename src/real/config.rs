@@ -193,7 +193,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let peer = peer(&file, overrides)?;
     let mut node = Config::new(ClusterId::of_name(&cluster), address(&file, peer)?);
     node.clients = Some(match &file.advertise_client {
-        Some(field) => host(field)?,
+        Some(field) => advertised(field, "clients")?,
         None => client_address(client, &node.address),
     });
     node.value_max = VALUE_USUAL_MAX;
@@ -214,6 +214,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let redis = redis(&file, syncs)?;
     let http = file.http.as_ref().map(socket).transpose()?;
+    members::check_ports((client, peer, http))?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
     members::default_host(&mut node, members, &data);
     let memory = buffers::memory_share(members);
@@ -315,19 +316,22 @@ fn peer(file: &File, overrides: &Overrides) -> Result<SocketAddr, Problem> {
 /// Returns the address that peers use to reach this node.
 fn address(file: &File, peer: SocketAddr) -> Result<Address, Problem> {
     match &file.advertise {
-        Some(field) => {
-            let address = host(field)?;
-            match address.0.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
-                true => refuse(field, "a host name or an IP address that other nodes can connect to"),
-                false => Ok(address),
-            }
-        }
+        Some(field) => advertised(field, "other nodes"),
         None if peer.ip().is_unspecified() => Err(Problem {
             span: file.peer.as_ref().map(Spanned::span),
             message: format!("peers cannot connect to {peer}"),
             allowed: Some("the address of one interface, or any address if `advertise` names a host".into()),
         }),
         None => Ok(Address(peer.to_string().into())),
+    }
+}
+
+/// Reads an address that this node gives to `callers`.
+fn advertised(field: &Field, callers: &str) -> Result<Address, Problem> {
+    let address = host(field)?;
+    match address.0.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
+        true => refuse(field, &format!("a host name or an IP address that {callers} can connect to")),
+        false => Ok(address),
     }
 }
 
@@ -569,6 +573,12 @@ mod tests {
                 "'0.0.0.0:1'",
                 "a host name or an IP address that other nodes can connect to",
             ),
+            (
+                "advertise_client = '[::]:1'",
+                "'[::]:1'",
+                "a host name or an IP address that clients can connect to",
+            ),
+            ("http = '127.0.0.1:1'", "", "a different port for each"),
             ("seeds = ['a:0']", "'a:0'", "a host and a port, such as \"node1:7379\""),
             ("replication.n = 8", "8", "a whole number from 1 to 7"),
             ("replication.r = 'most'", "'most'", LEVELS),

@@ -61,3 +61,13 @@ fn a_node_with_a_configuration_file_enforces_the_users_from_the_environment() {
         assert!(client.call(forbidden).bytes().starts_with(b"-NOPERM"), "{forbidden:?}");
     }
 }
+
+#[test]
+fn a_misspelled_restriction_is_an_error() {
+    let user = [("KVNODE_USERS_SHOP_PASSWORD", "x"), ("KVNODE_USERS_SHOP_RIGHTS", "write")];
+    let codes = ["KVNODE_USERS_SHOP_PREFIXES", "KVNODE_USERS_SHOP_PREFIX", "KVNODE_PREFIX"].map(|variable| {
+        let output = kvnode(&["config", "check"]).envs(user).env(variable, "shop:").output();
+        output.expect("kvnode starts").status.code()
+    });
+    assert_eq!(codes, [0, 2, 0].map(Some));
+}

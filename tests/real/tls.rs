@@ -205,6 +205,27 @@ fn a_client_is_refused_once_its_certificate_has_expired() {
 }
 
 #[test]
+fn an_authority_can_be_removed_while_the_new_certificate_is_unusable() {
+    let scratch = Scratch::new();
+    let [authority, successor] = ["authority", "successor"].map(|name| Authority::new(&scratch, name));
+    ["node", "client"].iter().for_each(|name| authority.sign(name));
+    let trusted = authority.path("clients.crt");
+    fs::copy(authority.path("ca.crt"), &trusted).expect("the file is writable");
+    let (mut node, address) = node(&scratch, &authority, &format!("tls.clients_ca = '{trusted}'"));
+    node.start();
+    node.await_members(1);
+    let settings = authority.settings(Some("client"));
+    assert_eq!(ping(&settings, address).expect("the authority is trusted"), Value::from("PONG"));
+    authority.sign_until("node", 1);
+    fs::copy(successor.path("ca.crt"), &trusted).expect("the file is writable");
+    let error = eventually("a refusal", || {
+        std::thread::sleep(Duration::from_millis(250));
+        ping(&settings, address).err()
+    });
+    assert!(error.to_string().contains("received fatal alert"), "{error}");
+}
+
+#[test]
 fn a_node_warns_of_its_expired_certificate_and_clients_refuse_it_until_it_is_renewed() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");

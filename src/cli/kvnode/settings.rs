@@ -117,9 +117,13 @@ impl Settings {
 fn from_environment(file: Option<&str>, text: &str) -> Result<Environment, String> {
     let found = Environment::of(environment::variables()).map_err(|error| format!("kvnode: {error}"))?;
     for variable in found.unknown.iter().filter(|variable| !environment::is_referenced(variable, text)) {
-        warn!(
+        let complaint = format!(
             "no setting matches the environment variable {variable}; `kvnode config explain` lists the settings"
         );
+        if environment::restricts_access(variable) {
+            return Err(format!("kvnode: {complaint}"));
+        }
+        warn!("{complaint}");
     }
     if let Some(file) = file.filter(|_| !found.sources.is_empty()) {
         let variables: Vec<&str> = found.sources.values().map(String::as_str).collect();

@@ -176,8 +176,13 @@ mod tests {
 
     #[test]
     fn a_password_in_place_of_a_user_table_is_not_shown() {
-        for more in ["users.x = 'hünter'", "[users]\nx = 'hünter'", "users = { x = 'hünter', y = 'hünter' }"]
-        {
+        for more in [
+            "users.x = 'hünter'",
+            "[users]\nx = 'hünter'",
+            "users = { x = 'hünter', y = 'hünter' }",
+            "users = ['x:hünter']",
+            "users = 'x:hünter'",
+        ] {
             let shown = config(more).expect_err(more).render("node.toml", &format!("{MINIMAL}{more}"));
             assert!(shown.contains("allowed: a table") && !shown.contains("nter"), "{shown}");
         }

@@ -115,6 +115,11 @@ pub fn is_referenced(variable: &str, text: &str) -> bool {
     ['"', '\''].into_iter().any(|quote| text.contains(&format!("{quote}env:{variable}{quote}")))
 }
 
+/// Returns whether `variable` seems to restrict access. If a node ignored a misspelled one, it would allow too much.
+pub fn restricts_access(variable: &str) -> bool {
+    [USERS, "KVNODE_TLS_", "KVNODE_PEER_TLS_"].iter().any(|prefix| variable.starts_with(prefix))
+}
+
 impl Environment {
     /// Converts the result of [`variables`] to settings.
     pub fn of(variables: impl Iterator<Item = (String, String)>) -> Result<Environment, String> {

@@ -49,6 +49,28 @@ pub fn read(
     Ok(count)
 }
 
+/// Returns an error if two listeners of the first member need the same port.
+pub fn check_ports(
+    (client, peer, http): (SocketAddr, SocketAddr, Option<SocketAddr>),
+) -> Result<(), Problem> {
+    let pairs = [
+        ("`client` and `peer`", client, Some(peer)),
+        ("`client` and `http`", client, http),
+        ("`peer` and `http`", peer, http),
+    ];
+    let clash = |one: SocketAddr, other: SocketAddr| {
+        one.port() != 0 && one.is_ipv4() == other.is_ipv4() && collide(one, other)
+    };
+    match pairs.iter().find(|&&(_, one, other)| other.is_some_and(|other| clash(one, other))) {
+        Some((names, address, _)) => Err(Problem {
+            span: None,
+            message: format!("{names} both use port {}", address.port()),
+            allowed: Some("a different port for each".into()),
+        }),
+        None => Ok(()),
+    }
+}
+
 /// Gives the members of one process a common host. A stopped member may still be in the layout, so the first member
 /// keeps that host for as long as the second member's directory exists.
 pub fn default_host(node: &mut Config, members: u16, data: &Path) {

@@ -86,14 +86,13 @@ impl ClientHold {
     /// running, so the cluster probably exists, but its members cannot say so.
     pub fn extend_while_shut_out(self, traffic: Arc<Traffic>) {
         if !self.refusals.is_shut_out(&self.own) {
-            return;
+            return traffic.is_shut_out.store(false, Ordering::Relaxed);
         }
         warn!(
             refusals = ?self.refusals.reasons(),
             "refusing clients, because a seed rejects this new node and may belong to an existing cluster: correct or \
              stop that seed, or correct this node and start it again with an empty data directory"
         );
-        traffic.is_shut_out.store(true, Ordering::Relaxed);
         tokio::spawn(async move {
             while self.refusals.is_shut_out(&self.own) {
                 tokio::time::sleep(RECHECK).await;

@@ -6,6 +6,7 @@ use std::io;
 use std::path::absolute;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use std::vec::Vec;
 
@@ -60,6 +61,13 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) ->
         let process = Process::start(config).await?;
         let data = absolute(&config.data)?;
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");
+        if !config.users.is_empty() && config.trust.proofs() == 0 {
+            warn!(
+                "without a `secret`, any process that can reach {} can join the cluster and read all data without a \
+                 password; `kvnode secret` prints a new secret",
+                config.peer
+            );
+        }
         process.serve(config, early.unwrap_or_else(stop)).await
     })
 }
@@ -175,6 +183,7 @@ async fn serve_clients(
     if let Some(hold) = hold {
         let delay = hold.delay;
         info!("founding a cluster; clients wait for {delay:?} in case the cluster already exists");
+        dealer.traffic().is_shut_out.store(true, Ordering::Relaxed);
         let _not_stopped = tokio::time::timeout(delay, stop.wait_for(|&stop| stop)).await;
         hold.extend_while_shut_out(dealer.traffic().clone());
     }

@@ -5,6 +5,7 @@
 //! limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A flood from one
 //! network therefore displaces only that network's connections.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -78,7 +79,8 @@ impl Strangers {
     /// Evicts a stranger. Returns false if there are none.
     pub fn make_room(&self) -> bool {
         let mut list = self.lock();
-        let crowd = list.networks.iter().max_by_key(|(_, strangers)| strangers.len());
+        // If a flood has as many networks as connections, a client that is logging in must not be the first to go.
+        let crowd = list.networks.iter().max_by_key(|(_, crowd)| (crowd.len(), Reverse(crowd.keys().next())));
         let oldest = crowd.and_then(|(&network, strangers)| Some((network, *strangers.keys().next()?)));
         let expel = oldest.and_then(|(network, number)| list.remove(network, number));
         expel.is_some_and(|expel| expel.send(()).is_ok())
@@ -154,6 +156,15 @@ mod tests {
         drop((single, third));
         assert!(!strangers.make_room(), "only authenticated connections should remain");
         assert!(strangers.lock().networks.is_empty());
+    }
+
+    #[tokio::test]
+    async fn among_equal_crowds_the_oldest_stranger_must_leave() {
+        let strangers = Strangers::default();
+        let [(_proof, oldest), _lower, _higher] =
+            ["10.0.0.2", "10.0.0.1", "10.0.0.3"].map(|address| strangers.enter(ip(address)));
+        assert!(strangers.make_room());
+        assert!(leaves(&mut std::boxed::Box::pin(oldest.must_leave(None))).await);
     }
 
     #[tokio::test]

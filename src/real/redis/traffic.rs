@@ -52,7 +52,7 @@ pub struct Traffic {
     pub received: Count,
     /// The number of bytes sent to clients.
     pub sent: Count,
-    /// Whether all new connections are rejected, because the node has founded a cluster although a seed refuses it.
+    /// Whether the node serves no new connections, because it has founded a cluster although another one may exist.
     pub is_shut_out: AtomicBool,
     rate: AtomicU64,
 }

@@ -164,6 +164,14 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    pub fn has_authorities(&self) -> bool {
+        self.authorities.is_some()
+    }
+
+    pub fn with_authorities_of(&self, other: Credentials) -> Credentials {
+        Credentials { authorities: other.authorities, ..self.clone() }
+    }
+
     /// Returns the settings for client connections.
     ///
     /// The handshake succeeds even without a client certificate, so that the node can send the client a readable error.

@@ -4,6 +4,7 @@ use std::boxed::Box;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::string::ToString;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -136,7 +137,7 @@ impl<S: Settings> Loaded<S> {
         &self.settings
     }
 
-    /// Replaces the settings if the files have changed. Logs a single warning if the new files cannot be used.
+    /// Replaces the settings if the files have changed. Warns only once if the new files cannot be used.
     fn reload(&mut self) {
         let content = self.files.read();
         let has_changed = content != self.content;
@@ -148,24 +149,40 @@ impl<S: Settings> Loaded<S> {
         let outdated = self.content.as_ref().ok().and_then(Credentials::outdated);
         let outdated = outdated.filter(|_| self.in_use.outdated().is_none());
         self.is_deferred = outdated.is_some();
-        if let Some(why) = outdated {
-            if has_changed {
-                warn!("{} will keep receiving the previous certificate: {why}", S::OTHERS);
+        let content = self.content.clone();
+        let renewed = match outdated {
+            Some(why) => Err(why.to_string()),
+            None => content.and_then(|content| self.adopt(content)).map_err(|error| error.to_string()),
+        };
+        match renewed {
+            Ok(()) => {
+                let file = self.files.certificate.display();
+                info!("new {} will receive the updated certificate from {file}", S::OTHERS);
+                self.in_use.warn_if_outdated(S::OTHERS);
             }
+            Err(why) if has_changed || !self.is_deferred => {
+                warn!("{} will keep receiving the previous certificate: {why}", S::OTHERS);
+                self.reload_authorities();
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Combines the authorities on disk with the certificate in use. An authority may have been removed because its key
+    /// has leaked, so that must not wait for a better certificate.
+    fn reload_authorities(&mut self) {
+        let mixed = self.content.clone().map(|content| self.in_use.with_authorities_of(content));
+        if mixed.as_ref() == Ok(&self.in_use) || !self.in_use.has_authorities() {
             return;
         }
-        let content = self.content.as_ref().map_err(Clone::clone);
-        match content.and_then(|content| Ok((self.settings.renew(content)?, content))) {
-            Ok((settings, content)) => {
-                (self.settings, self.in_use) = (settings, content.clone());
-                info!(
-                    "new {} will receive the updated certificate from {}",
-                    S::OTHERS,
-                    self.files.certificate.display()
-                );
-                content.warn_if_outdated(S::OTHERS);
-            }
-            Err(error) => warn!("{} will keep receiving the previous certificate: {error}", S::OTHERS),
+        match mixed.and_then(|mixed| self.adopt(mixed)) {
+            Ok(()) => info!("the updated authorities apply to new {}", S::OTHERS),
+            Err(error) => warn!("the previous authorities still apply to {}: {error}", S::OTHERS),
         }
+    }
+
+    fn adopt(&mut self, content: Credentials) -> Result<(), PemError> {
+        (self.settings, self.in_use) = (self.settings.renew(&content)?, content);
+        Ok(())
     }
 }
