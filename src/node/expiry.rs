@@ -14,6 +14,7 @@
 
 mod backlog;
 mod steady_clock;
+mod window;
 
 use alloc::vec::Vec;
 
@@ -26,6 +27,7 @@ use crate::node::consistency::Word;
 use crate::node::context::Context;
 use crate::node::expiry::backlog::{ExpiryBacklog, answers_reads};
 use crate::node::expiry::steady_clock::SteadyClock;
+use crate::node::expiry::window::{Success, Window};
 use crate::node::fact::Fact;
 use crate::node::replica::store::{rounded_expiry, weight};
 use crate::node::replica::{Replica, keyspace, prefetch};
@@ -34,8 +36,6 @@ use crate::node::timer::Timer;
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
-/// The number of keys that a node deletes concurrently even if its operations are slow.
-const WINDOW_MIN: usize = 16;
 /// An operation is slow if it takes longer than its timeout divided by this number.
 const SLOW: u64 = 8;
 /// How long each replica leaves an expired key to the replica before it, which may be unable to delete the key.
@@ -58,9 +58,10 @@ pub struct ExpiredKeys {
     clock: SteadyClock,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
-    /// The limit on `open`. It grows with each quick success and shrinks otherwise, because operations that time out in
-    /// the queues of slow nodes would keep those nodes saturated for ever.
-    window: usize,
+    /// The limit on `open`.
+    window: Window,
+    /// Whether the pass is waiting for room in the window.
+    is_blocked: bool,
 }
 
 /// A read or a delete of an expired key.
@@ -94,7 +95,12 @@ impl ExpiredKeys {
         if self.is_clock_ahead(ctx) || !replica.numbering.is_current() {
             return Vec::new();
         }
-        let room = self.window(ctx).saturating_sub(self.open.len());
+        let room = self.window.size(ctx.config.limits.expired_deleted).saturating_sub(self.open.len());
+        self.is_blocked = room == 0;
+        if let Some(pass) = self.pass.as_ref().filter(|_| self.is_blocked) {
+            let arrears = Duration(due(ctx).0.saturating_sub(pass.next.0.0));
+            self.window.note_full(arrears, ctx.config.consistency.timeout.divided(2), ctx.now.mono);
+        }
         // A former member keeps its data, but never has a turn to delete any.
         let may_begin = self.open.is_empty() && ctx.placement.is_none_or(|it| it.member(ctx.me()).is_some());
         if room == 0 || self.pass.is_none() && !may_begin || replica.store.engine.is_full() {
@@ -155,9 +161,7 @@ impl ExpiredKeys {
 
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
     fn next_pass(&mut self, replica: &mut Replica, ctx: &Context) -> ExpiryPass {
-        // Deleting can wait until both times agree that a key has expired.
-        let due =
-            WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0));
+        let due = due(ctx);
         if let Some(from) = self.backlog.release(is_crowded(replica, ctx), ctx) {
             replica.store.expires_from = replica.store.expires_from.min(from);
         }
@@ -168,8 +172,19 @@ impl ExpiredKeys {
         ExpiryPass { next: (from, Bytes::default()), end, due, began: ctx.now.mono }
     }
 
-    fn window(&self, ctx: &Context) -> usize {
-        self.window.max(WINDOW_MIN).min(ctx.config.limits.expired_deleted)
+    /// Adapts the window to the outcome of a `step` that is no longer among the open ones.
+    fn adapt(&mut self, step: &ExpiryStep, outcome: Option<&Outcome>, ctx: &Context) {
+        if !matches!(outcome, Some(Outcome::Found { .. } | Outcome::Written { .. })) {
+            return self.window.note_failure();
+        }
+        let (timeout, trips) = (ctx.config.consistency.timeout, round_trips(&step.key, ctx));
+        let success = Success {
+            took: (ctx.now.mono + timeout).since(step.deadline),
+            unloaded: trips,
+            limit: trips.clamp(timeout.divided(SLOW), timeout.divided(2)),
+            needed_all: step.level == Level::All,
+        };
+        self.window.note_success(success, self.open.len() + 1, ctx.config.limits.expired_deleted);
     }
 
     fn begin(
@@ -204,18 +219,10 @@ impl ExpiredKeys {
         replica: &Replica,
         ctx: &mut Context,
     ) -> Option<(OpId, Request)> {
-        let is_full = self.open.len() >= self.window(ctx);
-        let ExpiryStep { key, deadline, level, is_urgent } = self.open.remove(&op)?;
-        ctx.end_op(op, deadline);
-        let timeout = ctx.config.consistency.timeout;
-        let is_quick = (ctx.now.mono + timeout).since(deadline) <= usual_time(&key, ctx);
-        let is_success = matches!(outcome, Some(Outcome::Found { .. } | Outcome::Written { .. }));
-        self.window = match (is_success, is_quick) {
-            (true, true) => self.window(ctx) + 1,
-            // One distant replica is no sign of overload.
-            (true, false) if level == Level::All => self.window(ctx),
-            _ => self.window(ctx).saturating_sub(1),
-        };
+        let step = self.open.remove(&op)?;
+        ctx.end_op(op, step.deadline);
+        self.adapt(&step, outcome.as_ref(), ctx);
+        let ExpiryStep { key, level, is_urgent, .. } = step;
         if matches!(&outcome, Some(Outcome::Found { values, .. }) if values.is_empty())
             && !self.is_clock_ahead(ctx)
         {
@@ -233,7 +240,7 @@ impl ExpiredKeys {
                 Some(self.begin(key, READ, (Level::Quorum, false), ctx))
             }
             _ => {
-                if is_full {
+                if core::mem::take(&mut self.is_blocked) {
                     self.resume_later(1, replica, ctx);
                 }
                 None
@@ -316,13 +323,16 @@ fn examine(key: &Bytes, until: WallTime, due: WallTime, replica: &mut Replica, c
     DueKey { ended, bytes, is_kept: !is_removed }
 }
 
-/// Returns how long a step for `key` may take without being a sign of overload. Deleting a register takes up to three
-/// round trips.
-fn usual_time(key: &Bytes, ctx: &Context) -> Duration {
+/// Returns the expiry time up to which keys may be deleted. Deleting can wait until both of this node's times agree.
+fn due(ctx: &Context) -> WallTime {
+    WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0))
+}
+
+/// Returns how long a step for `key` may take on idle nodes. Deleting a register takes up to three round trips.
+fn round_trips(key: &Bytes, ctx: &Context) -> Duration {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
-    let distance = replicas.iter().map(|&node| ctx.responses.writes.distance(node)).max().unwrap_or_default();
-    let timeout = ctx.config.consistency.timeout;
-    distance.saturating_mul(4).clamp(timeout.divided(SLOW), timeout.divided(2))
+    let distance = |&node| ctx.responses.writes.distance(node).max(ctx.responses.reads.distance(node));
+    replicas.iter().map(distance).max().unwrap_or_default().saturating_mul(4)
 }
 
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
@@ -481,26 +491,11 @@ mod tests {
             assert!(saved.is_ok());
             bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
             let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
+            assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the window is full");
             assert!(bench.act(|replica, ctx| expiry.on_outcome(op, outcome, replica, ctx)).is_none());
             bench.shared.timers.next().expect("the pass continues")
         });
         assert!(deleting < failing);
-    }
-
-    #[test]
-    fn the_window_grows_with_quick_successes_and_shrinks_with_failures() {
-        let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
-        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
-        let slow = bench.shared.config.consistency.timeout.divided(2);
-        let windows = [(Duration::ZERO, true), (Duration::ZERO, true), (slow, true), (slow, false)];
-        let windows = windows.map(|(delay, is_found)| {
-            let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
-            bench.pass(delay);
-            let outcome = found(core::slice::from_ref(&live)).filter(|_| is_found);
-            bench.act(|replica, ctx| expiry.on_outcome(op, outcome, replica, ctx));
-            expiry.window - WINDOW_MIN
-        });
-        assert_eq!(windows, [1, 2, 2, 1]);
     }
 
     #[test]

@@ -321,6 +321,7 @@ impl Hints {
         self.durations.retain(|&target, _| self.index.kept_for(target) > 0);
         let clients_suffer = ctx.clients.suffer();
         ctx.out.facts.extend((clients_suffer && self.index.is_moving()).then_some(Fact::HandoffSlowed));
+        ctx.clients.is_handoff_slowest = self.index.is_moving() && self.index.is_slowest();
         self.index.adapt(clients_suffer, ctx.config.limits.hints_in_flight);
         let Some(placement) = ctx.placement else { return };
         for target in self.index.targets() {

@@ -115,6 +115,8 @@ pub struct Foreground {
     timed_out: bool,
     /// The number of transfer pages that this node has sent or received in this round.
     pages: u32,
+    /// Whether hints have been handed off in this round, and as slowly as possible.
+    pub is_handoff_slowest: bool,
     /// The number of consecutive rounds in which [slowing down has not helped](Foreground::is_throttling_futile).
     futile_rounds: u32,
     /// Whether this node sent or received a transfer page in the previous round.
@@ -201,10 +203,11 @@ impl Foreground {
         self.recent >= ENOUGH && self.slow > self.recent / OUTLIERS
     }
 
-    /// Returns whether more requests are slow than a fully throttled transfer can explain. The baseline is then
-    /// outdated: the load has risen, or a lone node has gained a peer that its requests now wait for.
+    /// Returns whether more requests are slow than a fully throttled transfer or hand-off can explain. The baseline
+    /// is then outdated: the load has risen, or the requests now wait for a new or more distant peer.
     fn is_throttling_futile(&self) -> bool {
-        self.is_strained() && self.slow > self.recent / 4 && self.pages >= PAGES_MIN
+        let is_throttled = self.pages >= PAGES_MIN || self.pages == 0 && self.is_handoff_slowest;
+        self.is_strained() && self.slow > self.recent / 4 && is_throttled
     }
 
     /// Starts a round. `is_busy` must be true if background work is in progress during the round. A request that

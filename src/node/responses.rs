@@ -27,6 +27,7 @@ use crate::node::config::Config;
 use crate::node::congestion::Congestion;
 use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
+use crate::node::relapses::Relapses;
 use crate::node::resends::Resends;
 
 /// The value size, in bytes, at which the write timeout doubles. The timeout triples at twice this size, and so on,
@@ -70,6 +71,7 @@ pub struct Responses {
     pub resends: Resends,
     pub idle: IdleLinks,
     pub congestion: Congestion,
+    pub relapses: Relapses,
     /// When each node last responded to a request.
     last: SortedMap<NodeId, Instant>,
     silent: SortedMap<NodeId, Silence>,
@@ -105,6 +107,7 @@ impl Default for Responses {
             resends: Resends::default(),
             idle: IdleLinks::default(),
             congestion: Congestion::default(),
+            relapses: Relapses::default(),
             last: SortedMap::new(),
             silent: SortedMap::new(),
             probes: SortedMap::new(),

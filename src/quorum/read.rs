@@ -35,6 +35,8 @@ pub struct ReadTally {
     /// Replicas that have responded but have no space for the result.
     full: Mask,
     doubted: Mask,
+    /// The doubted replicas for which the read has chosen not to ask all keepers.
+    unasked: Mask,
     keepers: Vec<Keeper>,
     /// The number of keepers that were not asked because they do not respond.
     skipped: u8,
@@ -75,6 +77,7 @@ impl ReadTally {
             promoted: 0,
             full: 0,
             doubted: 0,
+            unasked: 0,
             keepers: Vec::new(),
             skipped: 0,
         }
@@ -108,6 +111,23 @@ impl ReadTally {
         self.skipped = self.skipped.saturating_add(u8::from(targets != 0));
     }
 
+    /// Records the replica, if any, for which the read asks only some keepers because it expects not to need it.
+    pub fn skip_hints_for(&mut self, replica: Option<NodeId>) {
+        self.unasked = replica.map_or(0, |replica| self.replicas.bit(replica));
+        self.doubted |= self.unasked;
+    }
+
+    /// Returns whether the read has left keepers out, and the responses of the other replicas are not enough.
+    pub fn needs_skipped_hints(&self) -> bool {
+        let others = self.answered & !self.unasked;
+        self.unasked != 0 && !self.demands.iter().all(|demand| demand.need.met(others))
+    }
+
+    /// Returns whether the read has left keepers out because it expects `replica`, among others, to respond.
+    pub fn trusts(&self, replica: NodeId) -> bool {
+        self.unasked != 0 && self.replicas.bit(replica) & !self.unasked != 0
+    }
+
     /// Records that `replica` may have refused writes whose hints have not been announced yet.
     pub fn doubt(&mut self, replica: NodeId) {
         self.doubted |= self.replicas.bit(replica);
@@ -115,6 +135,10 @@ impl ReadTally {
 
     /// Returns whether a replica that is still expected may have a write that the doubted replicas have missed.
     pub fn awaits_undoubted(&self) -> bool {
+        if self.needs_skipped_hints() && self.pending() & !self.unasked != 0 {
+            // Even a late replica is worth waiting for, unless the read asks the remaining keepers.
+            return true;
+        }
         if self.answered == 0 {
             // Stand-ins alone can meet R, but their hints may date from an earlier outage.
             return self.pending() & !self.late != 0;
@@ -297,9 +321,12 @@ impl ReadTally {
         self.pending() & !self.silent == 0 && self.waits_for_keepers().next().is_none()
     }
 
-    /// Returns the number of nodes that are known to keep hints for the key's replicas but have not responded.
+    /// Returns the number of nodes that are known to keep hints for the key's replicas but have not responded. The
+    /// keepers that were left out count as one if the read has had to rely on their replica after all.
     pub fn unheard(&self) -> u8 {
-        u8::try_from(self.unheard_keepers().count()).unwrap_or(u8::MAX).saturating_add(self.skipped)
+        let has_relied = self.answered & self.unasked != 0 && self.needs_skipped_hints();
+        let count = self.unheard_keepers().count() + usize::from(has_relied);
+        u8::try_from(count).unwrap_or(u8::MAX).saturating_add(self.skipped)
     }
 
     fn unheard_keepers(&self) -> impl Iterator<Item = &Keeper> {

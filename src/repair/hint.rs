@@ -175,6 +175,11 @@ impl HintIndex {
         self.window = self.window.clamp(1, max.clamp(1, WINDOW_MAX));
     }
 
+    /// Returns whether the window cannot shrink any further.
+    pub fn is_slowest(&self) -> bool {
+        self.window <= 1
+    }
+
     /// Returns the targets of all pending hints.
     pub fn targets(&self) -> Vec<NodeId> {
         self.targets.keys().copied().collect()

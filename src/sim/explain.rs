@@ -13,6 +13,7 @@
 //! - [`narrative`] summarises the most important events in prose.
 //! - [`explanation`] combines the results into text, a web page or JSON.
 
+mod awaited;
 pub mod causes;
 pub mod chances;
 pub mod diagram;

@@ -513,3 +513,24 @@ fn a_run_is_explained_even_if_there_is_no_time_to_shrink_it() {
     assert!(code(&output) == 0 && out(&output).contains("\nwhat happened\n"), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("the best so far is the original run"));
 }
+
+#[test]
+fn an_explanation_names_the_nodes_whose_replies_are_overdue() {
+    let folder = Folder::new("explain-overdue");
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster.nodes = 3\nrun.duration = '3s'\nexpect.latency.get.max = '100ms'\n\
+        clients.operations = [{ at = '2s', client = 0, op = 'get', key = 'k0', node = 'n1' }]\n\
+        fault = [{ loss = { at = '1990ms', for = '50ms', from = ['n2', 'n3'], share = '100%' } }]";
+    fs::write(&path, scenario).expect("a file");
+    let explained = json(&kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1", "--json"]));
+    assert!(explained["rows"].to_string().contains("the replies from n2 n3 are overdue"), "{explained}");
+}
+
+#[test]
+fn an_explanation_lists_the_facts_that_only_the_passing_run_reports() {
+    let explained =
+        json(&kvsim(["explain", "sim-results/regressions/put-relies-on-an-unfinished-round.toml", "--json"]));
+    let told = text(&explained["nearest"]["text"]);
+    assert!(told.contains("Only the passing run reports [written_again]"), "{told}");
+    assert!(explained["glossary"].to_string().contains("written_again: "), "{explained}");
+}

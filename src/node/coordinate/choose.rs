@@ -63,7 +63,12 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
     let overdue = probe_overdue(&replicas, key, ctx);
     let is_ordinary = !route.placement.is_strong(key);
-    let slow = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
+    let minority = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
+    let mut slow = replicas.clone();
+    slow.retain(|&mut node| {
+        let is_slow = minority.contains(&node) || ctx.responses.is_swamped(node, ctx.now.mono);
+        if is_ordinary { is_slow } else { ctx.responses.relapses.avoids(node, is_slow, ctx.now.mono) }
+    });
     replicas.order_by_key(|&node| {
         // Such a node may be unable to coordinate an edit, and frames for it queue up behind the data.
         let is_fetching = ctx.view.standing(node).transfer.is_some();
@@ -72,7 +77,7 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
             overdue.contains(&node),
             is_fetching,
             ctx.is_unreached(node),
-            slow.contains(&node) || ctx.responses.is_swamped(node, ctx.now.mono),
+            slow.contains(&node),
         )
     });
     first_without_doubt(&replicas, key, ctx)

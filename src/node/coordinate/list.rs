@@ -25,6 +25,8 @@ use crate::ring::token::slot_of;
 /// The maximum number of nodes queried for one page. This limit bounds the number of slots that a page covers. Without
 /// the limit, every page of a listing could involve all the nodes in a large cluster.
 const NODES_MAX: usize = 16;
+/// A page may span this many times as many slots as the previous one suggests.
+const MARGIN: u64 = 4;
 /// The maximum number of concurrent listings per node. Each listing holds up to [`NODES_MAX`] pages in memory.
 const OPEN_MAX: usize = 64;
 /// The delay before a listing resends a request. A page takes much longer to read than a single key.
@@ -34,6 +36,8 @@ const REPEAT_AFTER: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Listings {
     open: SortedMap<OpId, OpenListing>,
+    /// The number of slots that the latest page spanned, and its size in keys; `None` if that page was not full.
+    density: Option<(u16, u16)>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -64,10 +68,11 @@ impl Listings {
             ctx.fact(Fact::OperationsFull);
             return Err(Rejection::Overloaded);
         }
-        let (to, mut nodes) = reach(placement, from.0, ctx)?;
+        let max = max.clamp(1, PAGE_MAX);
+        let (to, mut nodes) = reach(placement, from.0, self.horizon(from.0, max), ctx)?;
         let keepers = keepers(placement, from.0, to, ctx);
         nodes.extend(&keepers);
-        let range = ListRange { from, to, max: max.clamp(1, PAGE_MAX) };
+        let range = ListRange { from, to, max };
         debug_assert!(range.is_valid(), "the range must be valid, or replicas will reject it");
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
@@ -77,6 +82,15 @@ impl Listings {
         listing.send(op, ctx);
         self.open.insert(op, listing);
         Ok(())
+    }
+
+    /// Returns a slot that a page of `max` keys will hardly reach. The replicas of later slots would read their pages
+    /// in vain.
+    fn horizon(&self, from: Slot, max: u16) -> Slot {
+        let span = self.density.map_or(SLOTS.into(), |(slots, keys)| {
+            (MARGIN * u64::from(slots) * u64::from(max)).div_ceil(keys.into())
+        });
+        Slot((u64::from(from.0) + span).min(SLOTS.into()) as u16)
     }
 
     /// Handles a page of keys from a node. The page is `None` if the node could not read its disk.
@@ -123,7 +137,9 @@ impl Listings {
         let Some(listing) = self.open.remove(&op) else { return };
         ctx.end_op(op, listing.deadline);
         ctx.end_wait(op, listing.late);
-        let asker = Asker::Client(listing.tag);
+        let (asker, ListRange { from: (first, _), max, .. }) = (Asker::Client(listing.tag), &listing.range);
+        self.density =
+            listing.reached().map(|(last, _)| (last.0.saturating_sub(first.0).saturating_add(1), *max));
         let outcome = match listing.check(ctx) {
             Ok(()) => Outcome::Listed(Box::new(listing.merged(ctx))),
             Err(why) => Outcome::Rejected(why),
@@ -178,10 +194,15 @@ impl OpenListing {
         })
     }
 
+    /// Returns the earliest position at which a page is cut short.
+    fn reached(&self) -> Option<Place> {
+        self.pages.values().filter_map(|page| page.next.clone()).min()
+    }
+
     /// Merges the pages up to the last position that all of them cover.
     fn merged(self, ctx: &Context) -> Listed {
         let end = (self.range.to, Bytes::default());
-        let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
+        let reached = self.reached().unwrap_or(end);
         let (mut last, mut disputed) = (SortedMap::<Place, _>::new(), SortedSet::new());
         for entry in self.pages.values().flat_map(|page| page.entries.iter().cloned()) {
             let (place, news) = ((slot_of(&entry.key), entry.key), (entry.stamp, entry.holds));
@@ -237,8 +258,14 @@ fn lacks_majority(
 }
 
 /// Returns the end of the slot range that a page starting at `from` can cover, along with the range's usable replicas.
-/// Silent replicas are included, because a single late reply is enough to mark a node as silent.
-fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, SortedSet<NodeId>), Rejection> {
+/// Silent replicas are included, because a single late reply is enough to mark a node as silent. The slots beyond the
+/// `horizon` are included only as long as they need no further nodes.
+fn reach(
+    placement: &Placement,
+    from: Slot,
+    horizon: Slot,
+    ctx: &Context,
+) -> Result<(Slot, SortedSet<NodeId>), Rejection> {
     let mut nodes = SortedSet::new();
     for slot in runs(placement, from, Slot(SLOTS)) {
         if let Some(short) = lacks_majority(placement, slot, |node| ctx.usable(node), ctx) {
@@ -248,7 +275,7 @@ fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, Sort
         let usable: Vec<NodeId> =
             placement.replicas(slot).iter().copied().filter(|&node| ctx.usable(node)).collect();
         let more = usable.iter().filter(|node| !nodes.contains(*node)).count();
-        if !nodes.is_empty() && nodes.len() + more > NODES_MAX {
+        if !nodes.is_empty() && (nodes.len() + more > NODES_MAX || more > 0 && slot >= horizon) {
             return Ok((slot, nodes));
         }
         nodes.extend(usable);
@@ -266,7 +293,7 @@ mod tests {
         let mut bench = Bench::new(40);
         let reaches = |bench: &mut Bench, slot| {
             bench
-                .act(|_, ctx| reach(ctx.placement.expect("a layout exists"), slot, ctx))
+                .act(|_, ctx| reach(ctx.placement.expect("a layout exists"), slot, Slot(SLOTS), ctx))
                 .expect("all nodes respond")
                 .1
         };
@@ -280,5 +307,21 @@ mod tests {
         assert!(!asks(&mut bench));
         bench.view.keep_for(alloc::vec![replica]);
         assert!(asks(&mut bench));
+    }
+
+    #[test]
+    fn after_a_full_page_only_the_replicas_of_the_next_slots_are_queried() {
+        let (mut bench, mut listings) = (Bench::new(12), Listings::default());
+        let mut asks = |next: Option<Place>| {
+            bench.act(|_, ctx| listings.begin(ClientTag(1), (Slot(0), Bytes::default()), 10, ctx));
+            let sent = bench.sent();
+            for (node, message) in &sent {
+                let (op, page) =
+                    (message.op().expect("a request"), KeyPage { entries: Vec::new(), next: next.clone() });
+                bench.act(|_, ctx| listings.on_listed(op, *node, Some(page), ctx));
+            }
+            sent.len()
+        };
+        assert_eq!([asks(Some((Slot(0), "key".into()))), asks(None), asks(None)], [12, 3, 12]);
     }
 }

@@ -7,10 +7,11 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::limits::PerReplica;
 use crate::base::sorted::OrderBy;
 use crate::node::context::Context;
+use crate::quorum::tally::Level;
 use crate::ring::placement::Placement;
 use crate::ring::preference;
 
-/// The number of nodes that a request asks for the hints of a replica if that replica alone is unusable.
+/// The number of nodes that a request asks for the hints of a replica that it does not rely on.
 const KEEPERS_OF_ONE: usize = 2;
 
 /// The nodes standing in for unresponsive replicas.
@@ -73,40 +74,85 @@ pub fn further_stand_in(
         .or_else(|| preference::next_stand_in(placement, slot, |node| ctx.may_respond(node), seated))
 }
 
-/// Returns the nodes that keep hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same order, so
-/// the nodes listed first are the most likely to keep hints for keys in this slot.
-pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {
-    keepers_where(|_| true, placement, slot, ctx)
+/// How a request chooses among the nodes that keep hints.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Inquiry {
+    /// Whether the request also asks the silent nodes that are [worth waiting for](is_worth_waiting_for).
+    pub is_patient: bool,
+    /// The replica that the request [does not rely on](most_hinted).
+    pub doubted: Option<NodeId>,
 }
 
-/// Like [`keepers`], but only the nodes that a request `must_ask` count towards its limit.
-pub fn keepers_where(
-    must_ask: impl Fn(NodeId) -> bool,
-    placement: &Placement,
-    slot: Slot,
-    ctx: &Context,
-) -> Vec<NodeId> {
-    let known = ctx.view.keepers();
-    if known.is_empty() {
-        return Vec::new();
+impl Inquiry {
+    /// Returns the nodes to ask for their hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same
+    /// order, so the nodes listed first are the most likely to keep hints for keys in this slot.
+    pub fn keepers(self, placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {
+        self.keepers_where(|_| true, placement, slot, ctx)
     }
-    let replicas = placement.replicas(slot);
-    let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
-    let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && ctx.responds(*node));
-    // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
-    // cluster, and a write that the other replicas have missed has left hints for those replicas too.
-    let dead = only_dead_replica(placement, slot, ctx).filter(|_| placement.sets(slot).is_none());
-    let mut asked = 0;
-    let keepers = keepers.filter(|&node| {
-        asked += 1;
-        asked <= KEEPERS_OF_ONE || replicas.iter().any(|&it| Some(it) != dead && known.keeps(node, it))
-    });
-    keepers.filter(|&node| must_ask(node)).take(ctx.config.limits.keepers_asked).collect()
+
+    /// Like [`Inquiry::keepers`], but only the nodes that a request `must_ask` count towards its limit.
+    pub fn keepers_where(
+        self,
+        must_ask: impl Fn(NodeId) -> bool,
+        placement: &Placement,
+        slot: Slot,
+        ctx: &Context,
+    ) -> Vec<NodeId> {
+        let known = ctx.view.keepers();
+        if known.is_empty() {
+            return Vec::new();
+        }
+        let replicas = placement.replicas(slot);
+        let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
+        let can_ask = |node| ctx.responds(node) || self.is_patient && is_worth_waiting_for(node, slot, ctx);
+        let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && can_ask(*node));
+        // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
+        // cluster, and a write that the other replicas have missed has left hints for those replicas too.
+        let dead = only_dead_replica(placement, slot, ctx).filter(|_| placement.sets(slot).is_none());
+        let (ignored, mut asked) = (dead.or(self.doubted), 0);
+        let keepers = keepers.filter(|&node| {
+            asked += 1;
+            asked <= KEEPERS_OF_ONE || replicas.iter().any(|&it| Some(it) != ignored && known.keeps(node, it))
+        });
+        keepers.filter(|&node| must_ask(node)).take(ctx.config.limits.keepers_asked).collect()
+    }
+}
+
+/// Returns the replica of `slot` for which many nodes keep hints, if the other replicas respond and a request at
+/// this `level` hears from a majority. The request asks all these nodes only if another replica fails it. The return of
+/// a node or a zone would otherwise multiply the load, and so hold up the very hand-off that ends it.
+pub fn most_hinted(placement: &Placement, slot: Slot, level: Level, ctx: &Context) -> Option<NodeId> {
+    let (known, replicas) = (ctx.view.keepers(), placement.replicas(slot));
+    let has_majority = level.is_majority(placement.layout().n) && replicas.len() > 2;
+    if known.is_empty() || !has_majority || placement.sets(slot).is_some() {
+        return None;
+    }
+    let is_dispensable = |&node: &NodeId| replicas.iter().all(|&it| it == node || ctx.responds(it));
+    let count = |node| known.of([node]).iter().filter(|&keeper| !replicas.contains(keeper)).count();
+    let (count, node) =
+        replicas.iter().copied().filter(is_dispensable).map(|node| (count(node), node)).max()?;
+    (count > KEEPERS_OF_ONE).then_some(node)
+}
+
+/// Returns whether a request may ask all keepers after all, because it still lacks the `late` replicas. If these are
+/// merely busy, the extra load is rationed like that of stand-ins.
+pub fn may_ask_all(late: impl Iterator<Item = NodeId>, ctx: &mut Context) -> bool {
+    let is_silent = late.map(|node| !ctx.responds(node)).max();
+    is_silent.is_some_and(|is_silent| is_silent || ctx.responses.spend())
 }
 
 /// Returns whether `keeper` has hints for a replica of `slot` that responds, and so may answer without knowing them.
 pub fn has_news(keeper: NodeId, placement: &Placement, slot: Slot, ctx: &Context) -> bool {
     placement.replicas(slot).iter().any(|&node| ctx.responds(node) && ctx.view.keepers().keeps(keeper, node))
+}
+
+/// Returns whether a write that removes data should wait for the hints of `node`, even if it is late.
+/// Hinted data would survive the write, and a node is likely to be slow just while it delivers its hints.
+pub fn is_worth_waiting_for(node: NodeId, slot: Slot, ctx: &Context) -> bool {
+    let Some(replicas) = ctx.placement.map(|placement| placement.replicas(slot)) else { return false };
+    !replicas.contains(&node)
+        && replicas.iter().any(|&target| ctx.view.keepers().keeps(node, target) && ctx.may_respond(target))
+        && ctx.may_respond_in_time(node)
 }
 
 /// Returns the unusable replica of `slot` if all the others respond and form a majority of each replica set.

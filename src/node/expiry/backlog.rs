@@ -5,9 +5,12 @@
 
 use crate::base::id::NodeId;
 use crate::base::sorted::SortedSet;
-use crate::base::time::WallTime;
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::context::Context;
 use crate::node::restoring::is_rebuilding;
+
+/// How long the backlog waits for the hints of a replica that has returned. A keeper may be unable to reach it.
+const HANDOFF_MAX: Duration = Duration::from_secs(60);
 
 /// Returns whether `node` responds and is not rebuilding its disk.
 pub fn answers_reads(node: NodeId, ctx: &Context) -> bool {
@@ -20,6 +23,8 @@ pub struct ExpiryBacklog {
     from: Option<WallTime>,
     /// The replicas for which they are waiting.
     absent: SortedSet<NodeId>,
+    /// The time at which one of them first answered again.
+    returned: Option<Instant>,
     /// Whether the latest pass was over the backlog.
     had_turn: bool,
 }
@@ -31,12 +36,18 @@ impl ExpiryBacklog {
         self.absent.extend(absent);
     }
 
-    /// Empties the backlog and returns its lower bound if the disk `is_crowded`, or if an absent replica has returned
-    /// or left the cluster.
+    /// Empties the backlog and returns its lower bound if the disk `is_crowded`, or if an absent replica has left
+    /// the cluster, or has returned and received its hints. The backlog would slow the hand-off down, and until that
+    /// ends, each of its reads would also have to ask the keepers.
     pub fn release(&mut self, is_crowded: bool, ctx: &Context) -> Option<WallTime> {
         let has_left = |node| ctx.placement.is_none_or(|placement| placement.member(node).is_none());
-        let is_over =
-            is_crowded || self.absent.iter().any(|&node| answers_reads(node, ctx) || has_left(node));
+        let gets_hints = |node| ctx.view.keepers().of([node]).into_iter().any(|keeper| ctx.responds(keeper));
+        let back = || self.absent.iter().copied().filter(|&node| answers_reads(node, ctx));
+        self.returned = back().next().map(|_| self.returned.unwrap_or(ctx.now.mono));
+        let is_over = is_crowded
+            || self.returned.is_some_and(|since| ctx.now.mono.since(since) >= HANDOFF_MAX)
+            || back().any(|node| !gets_hints(node))
+            || self.absent.iter().copied().any(has_left);
         is_over.then(|| core::mem::take(self).from)?
     }
 
@@ -64,5 +75,17 @@ mod tests {
         assert_eq!(starts, [None, Some(10), None, Some(30)]);
         backlog.add(WallTime(60), Some(NodeId(3)));
         assert_eq!(bench.act(|_, ctx| backlog.release(false, ctx)), Some(WallTime(50)));
+    }
+
+    #[test]
+    fn hints_that_are_never_delivered_hold_up_the_backlog_only_for_a_while() {
+        let (mut bench, mut backlog) = (Bench::new(3), ExpiryBacklog::default());
+        bench.view.keep_for([NodeId(2)].into());
+        backlog.add(WallTime(10), Some(NodeId(2)));
+        let released = [Duration::ZERO, HANDOFF_MAX.divided(2), HANDOFF_MAX.divided(2)].map(|span| {
+            bench.pass(span);
+            bench.act(|_, ctx| backlog.release(false, ctx))
+        });
+        assert_eq!(released, [None, None, Some(WallTime(10))]);
     }
 }

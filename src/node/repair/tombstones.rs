@@ -76,6 +76,8 @@ pub struct Sweep {
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
+    /// If the removal dates from an earlier run, the time at which it became due.
+    resumes_from: Option<WallTime>,
     /// The time at which `removes` last rose.
     removes_since: Instant,
     /// The series below which this node also removes the tombstones of counters and registers.
@@ -85,7 +87,7 @@ pub struct Sweep {
     first_sweep: Option<(u32, u32)>,
     /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
-    /// Whether the latest removal has changed anything. After a restart, a node may find only recent tombstones.
+    /// Whether the latest removal has changed anything. A node may find only recent tombstones.
     has_removed: bool,
     /// The last time at which a sweep completed or none was in progress.
     waits_since: Instant,
@@ -116,6 +118,7 @@ impl Sweep {
             compared_since: None,
             recorded: None,
             removes: 0,
+            resumes_from: None,
             removes_since: now,
             swept_twice: 0,
             first_sweep: None,
@@ -236,7 +239,7 @@ impl Sweep {
             self.raise_floor(least.compared.max(replica.store.floor.series()), replica, ctx);
         }
         if least.known > self.removes {
-            (self.removes, self.next, self.has_removed) = (least.known, Some(Vec::new()), false);
+            self.begin_removal(least.known, placement, replica, ctx);
             (self.removes_since, self.waits_since) = (ctx.now.mono, ctx.now.mono);
             if let Some((swept, _)) = self.first_sweep.take_if(|(_, series)| *series < least.known) {
                 self.swept_twice = swept;
@@ -245,6 +248,23 @@ impl Sweep {
             self.first_sweep.get_or_insert((least.known, others.fold(ctx.identity.series, u32::max)));
         }
         self.remove(replica, ctx);
+    }
+
+    /// Starts to remove the tombstones below `series`, in step with the other replicas. A node that has restarted or
+    /// joined since their removal would also remove the tombstones that they have kept as too recent, and repair would
+    /// send each of them back and forth. It therefore only finishes what an earlier run has left undone.
+    fn begin_removal(
+        &mut self,
+        series: u32,
+        placement: &Placement,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
+        let is_late = self.removes <= 1 && placement.partners(ctx.me()).next().is_some();
+        let (due, since) = due_removal(replica, ctx);
+        self.resumes_from = (is_late && self.removes == 0).then_some(since);
+        (self.removes, self.next, self.has_removed) =
+            (series, (!is_late || due >= series).then(Vec::new), false);
     }
 
     /// Returns whether the log is durable as far as it reached at the first call for `series`. An unsynced write could
@@ -346,6 +366,10 @@ impl Sweep {
             }
             // If the floor cannot be recorded now, the next round retries.
             _ => {
+                if series > replica.store.floor.series() {
+                    // Without the note, a restart merely costs some repairs.
+                    let _ = replica.store.write(keyspace::REMOVAL, &(series, ctx.now.wall), ctx.disk);
+                }
                 let floor = Floor::new(series, replica.completeness.complete_slots(series, ctx));
                 let position = floor.record(&mut replica.store.engine, ctx.disk);
                 self.recorded = position.ok().map(|position| (floor, position));
@@ -392,8 +416,15 @@ impl Sweep {
         if self.next.is_some() {
             let age = ctx.now.mono.since(self.removes_since);
             cleanup::resume_later(Timer::Tombstones, age, max, replica, ctx);
+        } else if (1..=self.removes).contains(&due_removal(replica, ctx).0) {
+            let _ = replica.store.engine.put(keyspace::REMOVAL, None, ctx.disk);
         }
     }
+}
+
+/// Returns the series whose tombstones this node has yet to remove, or zero, and when that became due.
+fn due_removal(replica: &mut Replica, ctx: &mut Context) -> (u32, WallTime) {
+    replica.store.note(keyspace::REMOVAL, ctx.disk).unwrap_or_default()
 }
 
 /// Returns the nodes that may hold or send older writes: the members, any other nodes that are up, and the leavers that
@@ -473,7 +504,8 @@ fn sweep_key(
     ctx: &mut Context,
 ) -> Result<usize, StoreError> {
     let series = sweep.removes.min(replica.store.floor_of(key));
-    let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
+    let now = sweep.resumes_from.map_or(ctx.now.wall, |since| since.min(ctx.now.wall));
+    let recent = WallTime(now.0.saturating_sub(ctx.config.sweep_every.0));
     let is_recent = |at: WallTime| at > recent && at.0.saturating_sub(ctx.now.wall.0) < BOGUS_STAMP.0;
     let twice_swept = series.min(sweep.swept_twice);
     let (is_empty, is_old, is_deleted, can_shrink) = replica.store.look_at(key, ctx.disk, |held| {

@@ -66,6 +66,10 @@ pub const REINDEX: &[u8] = &[NOTE, b'i', b'n', b'd', b'e', b'x'];
 /// The engine key of the note listing the [leavers](crate::node::repair::leavers).
 pub const LEAVERS: &[u8] = &[NOTE, b'l', b'e', b'f', b't'];
 
+/// The engine key of the note naming the [sweep](crate::node::repair::tombstones) whose tombstones are yet to be
+/// removed, and when this node completed it.
+pub const REMOVAL: &[u8] = &[NOTE, b'd', b'u', b'e'];
+
 /// The key prefixes of the two journals that hold the [Merkle trees](crate::node::replica::saved_trees).
 pub const TREES: [&[u8]; 2] = [&[NOTE, b't', 0], &[NOTE, b't', 1]];
 

@@ -33,6 +33,11 @@ pub fn on_ask(
     }
     // Only a faulty node requests votes on a key that is not a register.
     let may_vote = placement.is_strong(key) && may_vote(slot_of(key), placement, replica, ctx);
+    if let RegisterAsk::Accept(state) = ask
+        && !may_vote
+    {
+        keep_copy(key, state, placement, replica, ctx);
+    }
     let answer = match may_vote && !replica.is_backlogged(from, ctx) {
         true => vote(key, ask, replica, ctx).unwrap_or_else(|error| {
             note_error(error, ctx);
@@ -65,6 +70,26 @@ pub fn may_vote(slot: Slot, placement: &Placement, replica: &Replica, ctx: &mut 
         ctx.fact(Fact::VoteRefused);
     }
     is_able
+}
+
+/// Stores a proposal for a slot that this node has yet to rebuild, as if repair had copied it from a voter. The end
+/// of the transfer would otherwise fetch the whole slot again, from every source, for the sake of this one key.
+fn keep_copy(key: &Bytes, state: &Siblings, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
+    let slot = slot_of(key);
+    let is_rebuilding =
+        placement.owns(ctx.me(), slot) && !replica.completeness.is_readable(slot, ctx.identity);
+    // A proposal from a series that a sweep has reached may be a late frame for a key that has since been deleted.
+    let delivered = placement.replicas(slot).iter().map(|&node| ctx.view.standing(node).sweep.delivered);
+    let swept = delivered.max().filter(|_| replica.numbering.is_current());
+    let is_recent = swept.is_some_and(|swept| state.versions().iter().all(|it| it.dot.series() >= swept));
+    if is_rebuilding
+        && is_recent
+        && placement.is_strong(key)
+        && state.ballot().is_some()
+        && let Err(error) = replica.merge(key, state, ctx)
+    {
+        note_error(error, ctx);
+    }
 }
 
 fn vote(

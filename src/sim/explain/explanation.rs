@@ -141,10 +141,19 @@ impl<'a> Explanation<'a> {
         stuck.chain(self.last_frames.as_deref()).collect()
     }
 
-    /// Explains each fact that the diagram names.
+    /// Returns the facts that occur only in the nearest passing run, and those that occur only in the failing run.
+    fn differing_facts(&self) -> [Vec<&'static str>; 2] {
+        let Some(Nearest { ended: passing, .. }) = &self.nearest else { return Default::default() };
+        [(passing, self.ended), (self.ended, passing)].map(|(one, other)| {
+            let pairs = one.world.facts().zip(other.world.facts());
+            pairs.filter(|((_, here), (_, there))| *here > 0 && *there == 0).map(|it| it.0.0.name()).collect()
+        })
+    }
+
+    /// Explains each fact that the diagram names, or in which the two runs differ.
     fn glossary(&self) -> Vec<String> {
-        let named: SortedSet<&str> =
-            self.diagram().rows.iter().flat_map(|(_, row)| row.facts.iter().copied()).collect();
+        let mut named: SortedSet<&str> = self.differing_facts().into_iter().flatten().collect();
+        named.extend(self.diagram().rows.iter().flat_map(|(_, row)| row.facts.iter().copied()));
         let facts = Fact::ALL.iter().filter(|fact| named.contains(fact.name()));
         facts.map(|fact| format!("{}: {}", fact.name(), fact.about())).collect()
     }
@@ -249,7 +258,7 @@ impl<'a> Explanation<'a> {
         })
     }
 
-    /// Describes the change that makes the run pass and the first operation whose result differs.
+    /// Describes the change that makes the run pass, the first operation whose result differs, and the facts that do.
     fn way_out(&self) -> String {
         let Some(Nearest { event, change, ended, hides, .. }) = &self.nearest else {
             return match self.needed.skipped {
@@ -271,6 +280,11 @@ impl<'a> Explanation<'a> {
                 " The first result that differs is {}.",
                 story::numbered(&ended.world, index)
             ));
+        }
+        for (run, facts) in ["passing", "failing"].into_iter().zip(self.differing_facts()) {
+            if !facts.is_empty() {
+                text.push_str(&format!(" Only the {run} run reports [{}].", facts.join(", ")));
+            }
         }
         if *hides {
             text.push_str(

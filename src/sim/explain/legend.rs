@@ -4,6 +4,8 @@ const DOTS: &str = "n1/2a:1.9f.3 names a write: number 3 in series 1.9f, coordin
                     clock: the latest write that a replica has seen from each actor.";
 const IDENTITIES: &str = "n47002 is the ID of a node on host n2: the last three digits name the host. A replacement \
                           runs on the same host, but has another ID.";
+const TYPED: &str = "In a node's data, {…} is what a client would read from a counter, set or hash. A counter includes \
+                     any plain number beside it, so \"2 and {102}\" is the value 2 plus increments of 100.";
 
 /// Returns an explanation for each notation that occurs in `text`.
 pub fn legend(text: &str) -> impl Iterator<Item = &'static str> + use<> {
@@ -15,7 +17,10 @@ pub fn legend(text: &str) -> impl Iterator<Item = &'static str> + use<> {
     });
     let has_dots = names.clone().any(|(_, rest)| rest.starts_with('/') && rest.contains(':'));
     let has_identities = names.clone().any(|(digits, _)| digits > 3);
-    [has_dots.then_some(DOTS), has_identities.then_some(IDENTITIES)].into_iter().flatten()
+    let has_both = text.match_indices("and {").any(|(at, found)| !text[at + found.len()..].starts_with('n'));
+    [has_dots.then_some(DOTS), has_identities.then_some(IDENTITIES), has_both.then_some(TYPED)]
+        .into_iter()
+        .flatten()
 }
 
 #[cfg(test)]
@@ -30,5 +35,6 @@ mod tests {
         assert_eq!(explained("n1 has nothing for n/a: k1000"), [""; 0]);
         assert_eq!(explained("clock {n1/2a:1.9f.3}"), [DOTS]);
         assert_eq!(explained("round 1 by n304002."), [IDENTITIES]);
+        assert_eq!(explained("n2 has 2 and {102}"), [TYPED]);
     }
 }

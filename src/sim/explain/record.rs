@@ -7,6 +7,7 @@ use std::vec::Vec;
 
 use serde::{Serialize, Serializer};
 
+use super::awaited::Awaited;
 use super::causes::Causes;
 use super::moves::Moves;
 use super::watched::Watched;
@@ -182,6 +183,7 @@ pub struct Recorder {
     /// Each node's generation, number of durable log entries and floor when it last ran.
     lives: SortedMap<usize, (u32, u64, u32)>,
     moves: Moves,
+    awaited: Awaited,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -193,6 +195,7 @@ impl Recorder {
 
     /// Records the next event. Must be called before each event and once more after the last one.
     pub fn note(&mut self, world: &World) {
+        self.awaited.note_requests(world.observations());
         self.note_lost(world);
         self.note_processes(world);
         self.note_changes(world);
@@ -396,6 +399,9 @@ impl Recorder {
                 let (sender, recipient) = (*from as usize, *to as usize);
                 let is_cut = world.network().would_stop(sender, recipient, at);
                 let arrives = world.hosts()[recipient].is_up() && !is_cut;
+                if arrives && let Ok((_, message)) = wire::decode(world.scenario().nodes[0].cluster, frame) {
+                    self.awaited.note_arrival(sender, recipient, &message);
+                }
                 let kind = if arrives { Kind::Frame } else { Kind::Lost };
                 Some(Row { kind, ..self.frame(world, (from + 1, to + 1), frame, (number, at)) })
             }
@@ -439,7 +445,7 @@ impl Recorder {
                 let faults = in_force(world).filter(|index| world.faults()[*index].action.ends()).collect();
                 Some(Row { faults, ..row(Kind::Fault, story::calm(world.scenario(), at)) })
             }
-            _ => inside(world, event, number, at),
+            _ => inside(world, event, (number, at), &self.awaited),
         }
     }
 
@@ -491,7 +497,7 @@ impl Recorder {
 }
 
 /// Returns the row for an event within one host.
-fn inside(world: &World, event: &Event, number: u64, at: Instant) -> Option<Row> {
+fn inside(world: &World, event: &Event, (number, at): (u64, Instant), awaited: &Awaited) -> Option<Row> {
     let row = |node: u32, kind, what: &str| Row {
         to: Some(Lane::Node(node + 1)),
         concerns_key: false,
@@ -503,7 +509,12 @@ fn inside(world: &World, event: &Event, number: u64, at: Instant) -> Option<Row>
         }
         Event::Slice { node, .. } => Some(row(*node, Kind::Job, "a background job runs")),
         Event::Wake { node, .. } => {
-            let (what, is_chance) = wake(&world.hosts()[*node as usize], at);
+            let (timer, is_chance) = wake(&world.hosts()[*node as usize], at);
+            let overdue = match timer {
+                Some(Timer::Late(op) | Timer::Whole(op)) => awaited.overdue(*node as usize, op),
+                _ => None,
+            };
+            let what = overdue.as_deref().unwrap_or(timer.map_or("a timer expires", words::timer));
             Some(Row { is_chance, ..row(*node, Kind::Change, what) })
         }
         Event::Reboot { node } => {
@@ -518,12 +529,12 @@ fn inside(world: &World, event: &Event, number: u64, at: Instant) -> Option<Row>
     }
 }
 
-/// Describes a wake-up at `at`, and returns whether it gives the node a chance to make a repair.
-fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
+/// Returns the timer that wakes a node at `at`, if it is known, and whether it gives the node a chance to repair.
+fn wake(host: &Host, at: Instant) -> (Option<Timer>, bool) {
     let is_due = host.wake_at == Some(at) && host.next_wake().is_some_and(|next| next <= at);
     let Some(node) = host.node.as_ref().filter(|_| is_due && host.busy_until <= at && host.inbox.is_empty())
     else {
-        return ("a timer expires", false);
+        return (None, false);
     };
     let timer = node.next_timer();
     let is_chance = match timer {
@@ -532,7 +543,7 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
         Some(Timer::Handoff) => node.hints() > 0,
         _ => false,
     };
-    (timer.map_or("a timer expires", words::timer), is_chance)
+    (timer, is_chance)
 }
 
 /// Describes the nodes and settings of a fault, unless they are clear from the node's lane.

@@ -12,6 +12,7 @@ use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
+use crate::node::config::DEFAULT_ZONE;
 use crate::node::fact::Fact;
 use crate::node::request::Rejection;
 use crate::ring::layout::Layout;
@@ -104,6 +105,18 @@ pub fn was_short(world: &World) -> bool {
     world.facts().any(|(fact, count)| count > 0 && matches!(fact, Fact::SpaceShort | Fact::DiskFull))
 }
 
+impl Probe {
+    /// Expects a cluster without zones to stay that way as long as some member is configured without one.
+    fn defer_first_zones(&mut self) {
+        let has_none = |site: &Site| &*site.zone.0 == DEFAULT_ZONE;
+        if self.layout.iter().flat_map(Layout::members).all(|member| has_none(&member.site))
+            && self.members.values().any(|(site, _)| has_none(site))
+        {
+            self.members.values_mut().for_each(|(site, _)| site.zone.0 = DEFAULT_ZONE.into());
+        }
+    }
+}
+
 /// Reads every running node's data.
 pub fn probe(world: &World) -> Probe {
     let members = world.hosts().iter().enumerate().filter(|(node, _)| is_expected(world, *node));
@@ -119,6 +132,7 @@ pub fn probe(world: &World) -> Probe {
             .any(|(fact, count)| count > 0 && fact == Fact::ExpiredUnconfirmed),
         ..Probe::default()
     };
+    probe.defer_first_zones();
     let (mut named, mut floor) = (Map::default(), 0);
     for operation in world.history() {
         if named.insert(&operation.key, ()).is_none() {

@@ -388,7 +388,7 @@ mod tests {
         ] {
             let mut clean = Network::new(PLAN, 2, 42);
             let mut network = Network::new(PLAN, 2, 42);
-            let until = NOW + Duration::from_millis(500);
+            let until = NOW + Duration::from_secs(1);
             network.disturb(5, 0, what, (&[(0, 1)], &[]), until);
             let (expected, found) = (fates(&mut clean), fates(&mut network));
             let mut changed = 0;
@@ -406,9 +406,10 @@ mod tests {
                         assert!(after >= soon && after.0 <= soon.0 + ten.0);
                     }
                     // Transmitting a frame takes two milliseconds, and a new frame is sent every millisecond. Each
-                    // frame therefore waits one millisecond longer than the previous one.
+                    // frame therefore waits one millisecond longer than the previous one, until the fault ends.
                     (LinkFault::Bandwidth(_), Fate::Arrives { after, .. }) => {
-                        assert_eq!(after.0, soon.0 + (frame as u64 + 2) * 1_000_000);
+                        let millis = (frame as u64 + 2).min(1000 - frame as u64);
+                        assert_eq!(after.0, soon.0 + millis * 1_000_000);
                     }
                     (LinkFault::Clog, Fate::Arrives { after, .. }) => {
                         let sent = NOW + Duration::from_millis(frame as u64);

@@ -45,7 +45,7 @@ use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
-use crate::node::coordinate::seats::{dead_first, further_stand_in, keepers};
+use crate::node::coordinate::seats::{Inquiry, dead_first, further_stand_in, may_ask_all, most_hinted};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::latency::Access;
@@ -137,7 +137,7 @@ impl Reads {
         };
         let started = ctx.now.mono;
         let op = ctx.begin_op(deadline);
-        start_tally(&mut tally, op, &key, route, consistency.sloppy, ctx);
+        start_tally(&mut tally, op, &key, route, &consistency, ctx);
         let order = others_by_preference(route, own.is_none(), ctx);
         let mut copies = Copies::default();
         match &own {
@@ -213,6 +213,9 @@ impl Reads {
         match held {
             Held::Refused => {
                 ctx.fact(Fact::FetchRefused);
+                if let Some(placement) = ctx.placement.filter(|_| read.tally.trusts(node) && !read.replied) {
+                    ask_keepers(&mut read.tally, op, &read.key, None, placement, ctx);
+                }
                 read.tally.late(node);
                 ask_stand_ins(read, op, ctx);
                 read.tally.failed(node);
@@ -285,6 +288,12 @@ impl Reads {
             }
         }
         store_again(read, op, ctx);
+        if let Some(placement) = ctx.placement
+            && read.tally.needs_skipped_hints()
+            && may_ask_all(absent.iter().copied().filter(|&node| read.tally.trusts(node)), ctx)
+        {
+            ask_keepers(&mut read.tally, op, &read.key, None, placement, ctx);
+        }
         if read.consistency.sloppy {
             ctx.out.facts.extend((!absent.is_empty()).then_some(Fact::PassedOver));
             ask_stand_ins(read, op, ctx);
@@ -452,16 +461,20 @@ fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerRe
 /// Starts a read's tally. Every replica receives the request, but a read that has its result does not wait for
 /// replicas that are silent or believed to be down. Otherwise, open reads would pile up whenever a node was down, soon
 /// leaving no room for new ones.
-fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, sloppy: bool, ctx: &mut Context) {
-    let &Route { placement, slot, .. } = route;
+fn start_tally(
+    tally: &mut ReadTally,
+    op: OpId,
+    key: &Bytes,
+    route: &Route,
+    consistency: &Consistency,
+    ctx: &mut Context,
+) {
+    let (&Route { placement, slot, .. }, sloppy) = (route, consistency.sloppy);
     let replicas = placement.replicas(slot).iter().copied();
     let absent = replicas.filter(|&node| !if sloppy { ctx.responds(node) } else { ctx.usable(node) });
     let absent: PerReplica<NodeId> = absent.collect();
     if sloppy {
-        for node in keepers(placement, slot, ctx) {
-            tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
-            ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
-        }
+        ask_keepers(tally, op, key, most_hinted(placement, slot, consistency.r, ctx), placement, ctx);
         note_doubts(tally, route, ctx);
         let keeps = |node| absent.iter().any(|&target| ctx.view.keepers().keeps(node, target));
         let promoted =
@@ -471,6 +484,25 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
         stand_in_for_vacant(tally, op, key, placement, ctx);
     }
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
+}
+
+/// Asks the nodes that keep hints for the key's replicas and have not been asked yet. If a replica is `doubted`, asks
+/// only a few for that one.
+fn ask_keepers(
+    tally: &mut ReadTally,
+    op: OpId,
+    key: &Bytes,
+    doubted: Option<NodeId>,
+    placement: &Placement,
+    ctx: &mut Context,
+) {
+    tally.skip_hints_for(doubted);
+    for node in (Inquiry { is_patient: false, doubted }).keepers(placement, slot_of(key), ctx) {
+        if !tally.asks(node) && !tally.asks_keeper(node) {
+            tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
+            ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
+        }
+    }
 }
 
 /// Tells the tally which replicas may have missed writes whose hints are out of reach.

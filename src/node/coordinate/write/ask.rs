@@ -22,7 +22,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::seats::keepers;
+use crate::node::coordinate::seats::{Inquiry, is_worth_waiting_for};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
@@ -143,7 +143,8 @@ fn has_usable_peer(route: &Route, ctx: &Context) -> bool {
 /// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
 fn can_ask(route: &Route, ctx: &Context) -> bool {
     route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.responds(node))
-        || !has_usable_peer(route, ctx) && !keepers(route.placement, route.slot, ctx).is_empty()
+        || !has_usable_peer(route, ctx)
+            && !Inquiry::default().keepers(route.placement, route.slot, ctx).is_empty()
 }
 
 /// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
@@ -242,11 +243,13 @@ impl Question {
     }
 
     /// Returns whether it is too early to give up, because a [fragile](is_fragile) write has seen only a minority of
-    /// the copies. The late replicas would go on to acknowledge it. Nodes that have stopped or have long been silent
-    /// get no extra time, or every such write would stall.
+    /// the copies, or lacks a node's hints. The late replicas would go on to acknowledge it. Nodes that have stopped or
+    /// have long been silent get no extra time, or every such write would stall.
     fn doubts_copy(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2)
-            && self.waits_for.iter().any(|&node| ctx.may_respond(node))
+        let lacks_copies = ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2);
+        let slot = slot_of(&self.request.key);
+        let is_needed = |node| lacks_copies && ctx.may_respond(node) || is_worth_waiting_for(node, slot, ctx);
+        self.waits_for.iter().copied().any(is_needed)
             && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
             && is_fragile(&self.request, replica, ctx)
     }
@@ -306,7 +309,10 @@ impl Questions {
         let replicas = route.placement.replicas(route.slot).iter().copied();
         let is_complete = replicas.clone().all(|node| ctx.responds(node));
         let is_strict = quorum.is_some() && !consistency.sloppy;
-        let mut waits_for = if is_strict { Vec::new() } else { keepers(route.placement, route.slot, ctx) };
+        let inquiry =
+            Inquiry { is_patient: quorum.is_some() && request.command.needs_latest(), doubted: None };
+        let mut waits_for =
+            if is_strict { Vec::new() } else { inquiry.keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
         waits_for.retain(|&node| {
             node != ctx.me() && (is_strict || ctx.responds(node) || quorum.is_some() && ctx.usable(node))

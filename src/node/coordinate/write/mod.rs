@@ -38,7 +38,9 @@ use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::number::{
     Numbered, can_catch_up, number_again, number_and_store, number_hints, obstacle,
 };
-use crate::node::coordinate::write::recipients::{keep_hint, pass_over, spread, stand_in_for};
+use crate::node::coordinate::write::recipients::{
+    ask_all_keepers, ask_keepers_again, keep_hint, pass_over, spread, stand_in_for,
+};
 use crate::node::coordinate::write::state::{Rider, Source, WriteKind, WriteOp};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
@@ -300,6 +302,7 @@ impl Writes {
             kind,
             tally,
             keepers: Vec::new(),
+            doubted: None,
             forgetful: Vec::new(),
             premature: Vec::new(),
             is_plain_retry,
@@ -398,7 +401,8 @@ impl Writes {
                 if node != ctx.me() {
                     ctx.responses.writes.note(node, write.started, ctx.now.mono);
                 }
-                if ack == Ack::OnNewDisk && !write.forgetful.contains(&node) {
+                if (ack == Ack::OnNewDisk || write.doubted == Some(node)) && !write.forgetful.contains(&node)
+                {
                     write.forgetful.push(node);
                 }
                 write.note_beside(beside);
@@ -412,6 +416,9 @@ impl Writes {
                     stand_in_for(node, op, write, ctx);
                 }
             }
+        }
+        if matches!(ack, None | Some(Ack::OnNewDisk)) && write.doubted != Some(node) {
+            ask_all_keepers(op, write, ctx);
         }
         self.advance(op, replica, ctx);
     }
@@ -494,7 +501,8 @@ impl Writes {
             write.late = ctx.wait(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
             return;
         }
-        for node in core::mem::take(&mut write.keepers) {
+        let keepers = core::mem::take(&mut write.keepers);
+        for &node in &keepers {
             ctx.note_absent(node, write.started);
         }
         write.is_hasty = true;
@@ -509,6 +517,7 @@ impl Writes {
             pass_over(op, write, ctx);
         }
         write.late = ctx.wait_again(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
+        ask_keepers_again(op, keepers, write, ctx);
         self.advance(op, replica, ctx);
     }
 

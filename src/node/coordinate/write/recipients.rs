@@ -6,6 +6,7 @@
 //! write's dot from its own hints.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
@@ -13,7 +14,8 @@ use crate::base::limits::PerReplica;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::seats::{
-    StandIns, dead_first, further_stand_in, has_news, keepers_where, stand_ins,
+    Inquiry, StandIns, dead_first, further_stand_in, has_news, is_worth_waiting_for, may_ask_all,
+    most_hinted, stand_ins,
 };
 use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
@@ -21,6 +23,7 @@ use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::responses::Absence;
 use crate::quorum::write::{Ack, WriteTally};
+use crate::ring::placement::Placement;
 use crate::ring::preference::next_stand_in;
 
 /// Sends a write to every replica and to a stand-in for each unresponsive replica.
@@ -68,9 +71,10 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     }
     pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
     if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
-        // A stand-in reports its hints when it acknowledges, but the replicas may meet W before that.
-        let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, slot, ctx);
-        write.keepers = keepers_where(|node| node != me && must_ask(node), placement, slot, ctx);
+        // A delete takes no chances, because the data that it misses stays for good.
+        write.doubted =
+            most_hinted(placement, slot, write.consistency.w, ctx).filter(|_| !write.is_plain_delete());
+        write.keepers = keepers(write, placement, ctx);
     }
     for &node in &write.keepers {
         ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
@@ -82,6 +86,45 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
         write.send_hint(node, target, NO_REPLY, ctx);
     }
     write.late = ctx.wait(op, ctx.patience(slot, write.patience(ctx)));
+}
+
+/// Returns the nodes that a write asks for their hints.
+fn keepers(write: &WriteOp, placement: &Placement, ctx: &Context) -> Vec<NodeId> {
+    // A stand-in reports its hints when it acknowledges, but the replicas may meet W before that.
+    let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, write.slot, ctx);
+    // A put hides older data in most cases, so it is not worth a delay for every key of a replica that has hints.
+    let inquiry = Inquiry { is_patient: write.is_plain_delete(), doubted: write.doubted };
+    inquiry.keepers_where(|node| node != ctx.me() && must_ask(node), placement, write.slot, ctx)
+}
+
+/// Asks the keepers that a plain write has left out, because it has to rely on the doubted replica after all.
+pub fn ask_all_keepers(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
+    let is_open = write.kind == WriteKind::Plain && !write.replied;
+    let Some(placement) = ctx.placement.filter(|_| is_open && write.doubted.take().is_some()) else { return };
+    write.keepers = keepers(write, placement, ctx);
+    for &node in &write.keepers {
+        ctx.send(node, Message::Fetch { op, key: write.key.clone(), digest: false });
+    }
+}
+
+/// Lets a write that has outlasted its timer wait for further hints, if it has the time. A delete insists on those of
+/// the `late` keepers.
+pub fn ask_keepers_again(op: OpId, late: Vec<NodeId>, write: &mut WriteOp, ctx: &mut Context) {
+    if write.kind != WriteKind::Plain || !write.has_time_to_spare(ctx) {
+        return;
+    }
+    if let Some(doubted) = write.doubted
+        && may_ask_all(write.tally.waits_for().filter(|&node| node != doubted), ctx)
+    {
+        return ask_all_keepers(op, write, ctx);
+    }
+    if write.is_plain_delete() {
+        write.keepers =
+            late.into_iter().filter(|&node| is_worth_waiting_for(node, write.slot, ctx)).collect();
+    }
+    for &node in &write.keepers {
+        ctx.resend(node, Message::Fetch { op, key: write.key.clone(), digest: false });
+    }
 }
 
 /// Stores a hint for `target` on this node.

@@ -50,7 +50,9 @@ pub struct WriteOp {
     pub tally: WriteTally,
     /// The nodes that have not yet answered a query about the hints they keep for the key's replicas.
     pub keepers: Vec<NodeId>,
-    /// The replicas that have the write but have lost earlier data from the key's slot.
+    /// The replica whose report does not count, because the write has not asked for all of its hints.
+    pub doubted: Option<NodeId>,
+    /// The replicas that have the write, but are doubted or have lost earlier data from the key's slot.
     pub forgetful: Vec<NodeId>,
     /// The new replicas that have acknowledged the write before they had the layout.
     pub premature: Vec<NodeId>,
@@ -151,14 +153,23 @@ impl WriteOp {
     pub fn awaits_reports(&self, ctx: &Context) -> bool {
         let hints = self.tally.hints();
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
-        let is_delete = |version: &Version| version.dot == self.dot && version.value.is_none();
         let is_hopeful = |node| node != ctx.me() && ctx.may_respond_in_time(node);
         self.kind == WriteKind::Plain
             && hints > 0
             && self.tally.acks().saturating_sub(hints) < self.tally.needed().min(majority)
-            && (self.source == Source::Hints || self.siblings.versions().iter().any(is_delete))
+            && (self.source == Source::Hints || self.is_plain_delete())
             && self.tally.waits_for().any(is_hopeful)
-            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
+            && self.has_time_to_spare(ctx)
+    }
+
+    pub fn is_plain_delete(&self) -> bool {
+        let is_delete = |version: &Version| version.dot == self.dot && version.value.is_none();
+        self.kind == WriteKind::Plain && self.siblings.versions().iter().any(is_delete)
+    }
+
+    /// Returns whether the write can afford to wait for reports until its timer fires.
+    pub fn has_time_to_spare(&self, ctx: &Context) -> bool {
+        ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
             && self.late.since(self.started) <= self.consistency.timeout.divided(2)
     }
 

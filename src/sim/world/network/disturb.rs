@@ -24,7 +24,7 @@ pub enum LinkFault {
     Corruption(Ppm),
     /// Delays this fraction of frames by up to `by`, so that later frames can overtake them.
     Reordering { share: Ppm, by: Duration },
-    /// Limits each link to this many bytes per second. Excess frames wait in a queue.
+    /// Limits each link to this many bytes per second. Excess frames wait in a queue, at most until the fault ends.
     Bandwidth(u64),
     /// Holds frames back until the fault ends.
     Clog,
@@ -69,7 +69,7 @@ pub struct Disturbance {
     links: Vec<bool>,
     /// The frame types that the fault affects; empty if it affects all types.
     only: Vec<&'static str>,
-    /// The time at which the fault ends and any frames held back by a clog are released.
+    /// The time at which the fault ends and any frames that it has held back are released.
     until: Instant,
     seed: u64,
     /// The fault's index among faults of the same kind.
@@ -122,7 +122,7 @@ impl Disturbance {
                 let free_at = self.free_at.entry(link).or_default();
                 let waits = *free_at > now;
                 *free_at = (*free_at).max(now) + Duration(len * 1_000_000_000 / bytes);
-                passage.not_before = passage.not_before.max(*free_at);
+                passage.not_before = passage.not_before.max((*free_at).min(self.until));
                 waits
             }
             LinkFault::Clog => {
