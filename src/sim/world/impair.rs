@@ -102,6 +102,11 @@ impl Impairments {
         span.saturating_mul(factor.into())
     }
 
+    /// Returns the faults that slow the disk down.
+    pub fn lags(&self) -> impl Iterator<Item = usize> {
+        self.active.iter().filter(|(_, what)| matches!(what, Impairment::Lag(_))).map(|&(fault, _)| fault)
+    }
+
     pub fn met(&mut self) -> &mut Vec<usize> {
         &mut self.met
     }

@@ -280,6 +280,15 @@ impl World {
         }
     }
 
+    /// Returns for how long a host's disk remains slow. A sync must not lag for minutes after the fault has ended.
+    fn lag_left(&self, node: usize) -> Duration {
+        let end = |fault: usize| match (self.effects[fault].began, self.faults[fault].lasts) {
+            (Some(began), Some(lasts)) => began + lasts,
+            _ => Instant::ZERO + self.scenario.duration,
+        };
+        self.hosts[node].impairments.lags().map(end).max().unwrap_or(self.now).since(self.now)
+    }
+
     fn go_on(&mut self, node: usize, from: Instant, then: Then) {
         let boot = self.hosts[node].boot;
         let number = node as u32;
@@ -291,7 +300,8 @@ impl World {
             Then::Sync { sync, after, takes } => {
                 let shortest = self.scenario.disk.sync_min;
                 let takes = self.timing.span(Subject::on(node, "sync"), self.now, takes, shortest);
-                let after = Duration(after.0 + self.hosts[node].impairments.disk(takes).0);
+                let longest = Duration(takes.0.saturating_add(self.lag_left(node).0));
+                let after = Duration(after.0 + self.hosts[node].impairments.disk(takes).min(longest).0);
                 self.queue.schedule(from + after, Event::Synced { node: number, boot, sync });
             }
         }
