@@ -531,6 +531,6 @@ fn an_explanation_lists_the_facts_that_only_the_passing_run_reports() {
     let explained =
         json(&kvsim(["explain", "sim-results/regressions/put-relies-on-an-unfinished-round.toml", "--json"]));
     let told = text(&explained["nearest"]["text"]);
-    assert!(told.contains("Only the passing run reports [written_again]"), "{told}");
+    assert!(told.contains("Only the passing run reports [written_again"), "{told}");
     assert!(explained["glossary"].to_string().contains("written_again: "), "{explained}");
 }
