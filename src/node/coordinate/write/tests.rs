@@ -128,21 +128,42 @@ fn a_coordinator_without_a_hint_of_its_own_is_the_first_stand_in() {
     assert_eq!(requested_hints(&mut bench), [(ME, op, refusing)]);
 }
 
+/// Starts a plain write of a key that this node replicates, and lets it reach this node's disk.
+fn begin_put(writes: &mut Writes, key: &Bytes, w: Level, replica: &mut Replica, ctx: &mut Context) -> OpId {
+    let command = Command::put(Bytes::from("new"), None);
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    let placement = ctx.placement.expect("the cluster has formed");
+    let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
+    let consistency = Consistency { w, ..Consistency::default() };
+    let (asker, learned) = (Asker::Client(ClientTag(1)), Some(Learned::Own(Certainty::Asked, 0)));
+    writes.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx).expect("a quorum");
+    let (&op, _) = writes.open.first_key_value().expect("an open write");
+    writes.on_stored(op, ME, Some(Ack::OnDisk), None, replica, ctx);
+    op
+}
+
+#[test]
+fn a_write_that_all_replicas_refuse_tries_a_stand_in_that_has_long_been_silent() {
+    let (mut bench, mut writes) = (Bench::new(4), Writes::default());
+    let key = bench.key(true);
+    let (others, silent) = (bench.others(&key), bench.placement.fallbacks(slot_of(&key)).next());
+    bench.act(|_, ctx| ctx.note_closed(silent.expect("one node is no replica")));
+    bench.pass(bench.shared.config.consistency.timeout);
+    bench.act(|replica, ctx| {
+        let op = begin_put(&mut writes, &key, Level::Quorum, replica, ctx);
+        others.iter().for_each(|&node| writes.on_stored(op, node, None, None, replica, ctx));
+    });
+    assert_eq!(requested_hints(&mut bench).first().map(|&(to, ..)| to), silent);
+}
+
 #[test]
 fn a_stand_in_that_has_moved_counts_only_once_it_has_the_second_hint() {
     let (mut bench, mut writes) = (Bench::new(4), Writes::default());
-    let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
-    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    let key = bench.key(true);
     let [silent, refusing] = bench.others(&key)[..] else { panic!("the key has three replicas") };
     let op = bench.act(|replica, ctx| {
         ctx.note_closed(silent);
-        let placement = ctx.placement.expect("the cluster has formed");
-        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
-        let consistency = Consistency { w: Level::Count(3), ..Consistency::default() };
-        let (asker, learned) = (Asker::Client(ClientTag(1)), Some(Learned::Own(Certainty::Asked, 0)));
-        writes.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx).expect("a quorum");
-        let (&op, _) = writes.open.first_key_value().expect("an open write");
-        writes.on_stored(op, ME, Some(Ack::OnDisk), None, replica, ctx);
+        let op = begin_put(&mut writes, &key, Level::Count(3), replica, ctx);
         writes.on_stored(op, silent, Some(Ack::OnDisk), None, replica, ctx);
         writes.on_stored(op, refusing, None, None, replica, ctx);
         op
