@@ -330,7 +330,7 @@ fn address(file: &File, peer: SocketAddr) -> Result<Address, Problem> {
 fn advertised(field: &Field, callers: &str) -> Result<Address, Problem> {
     let address = host(field)?;
     match address.0.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
-        true => refuse(field, &format!("a host name or an IP address that {callers} can connect to")),
+        true => refuse(field, format!("a host name or an IP address that {callers} can connect to")),
         false => Ok(address),
     }
 }

@@ -151,7 +151,7 @@ impl<S: Settings> Loaded<S> {
         self.is_deferred = outdated.is_some();
         let content = self.content.clone();
         let renewed = match outdated {
-            Some(why) => Err(why.to_string()),
+            Some(why) => Err(why),
             None => content.and_then(|content| self.adopt(content)).map_err(|error| error.to_string()),
         };
         match renewed {
