@@ -54,8 +54,21 @@ impl Deref for Bytes {
 impl Ord for Bytes {
     #[inline]
     fn cmp(&self, other: &Bytes) -> Ordering {
-        (**self).cmp(other)
+        match (&self.0, &other.0) {
+            // This takes a few instructions, whereas slices are compared by a library call.
+            (Storage::Inline { len, padded }, Storage::Inline { len: other_len, padded: other }) => {
+                (words(padded), len).cmp(&(words(other), other_len))
+            }
+            _ => (**self).cmp(other),
+        }
     }
+}
+
+/// Returns integers that are ordered like the padded strings. The last two overlap.
+#[inline]
+fn words(padded: &[u8; INLINE_MAX]) -> (u64, u64, u64) {
+    let word = |at: usize| u64::from_be_bytes(core::array::from_fn(|byte| padded[at + byte]));
+    (word(0), word(8), word(INLINE_MAX - 8))
 }
 
 impl PartialOrd for Bytes {
@@ -110,7 +123,9 @@ mod tests {
     #[test]
     fn strings_compare_like_slices_on_both_sides_of_the_inline_limit() {
         let lengths = 0..INLINE_MAX + 3;
-        let all: Vec<Vec<u8>> = lengths.flat_map(|len| [0, 1].map(|byte| alloc::vec![byte; len])).collect();
+        let marked = |len, mark| (0..len).map(|at| u8::from(at == mark)).collect();
+        let all: Vec<Vec<u8>> =
+            lengths.flat_map(|len| (0..=len).map(move |mark| marked(len, mark))).collect();
         for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
             let (left, right) = (Bytes::new(one), Bytes::from(other.clone()));
             assert_eq!((&*left, left == right, left.cmp(&right)), (&one[..], one == other, one.cmp(other)));

@@ -22,7 +22,8 @@ impl<K: Ord, V> SortedQueue<K, V> {
     fn find(&self, key: &K) -> Result<usize, usize> {
         match (self.0.front(), self.0.back()) {
             (Some((first, _)), _) if first == key => Ok(0),
-            (_, Some((last, _))) if last >= key => self.search(key),
+            (_, Some((last, _))) if last == key => Ok(self.0.len() - 1),
+            (_, Some((last, _))) if last > key => self.search(key),
             _ => Err(self.0.len()),
         }
     }

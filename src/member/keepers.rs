@@ -56,6 +56,14 @@ impl Keepers {
         known.flatten().copied().collect()
     }
 
+    /// Like [`Keepers::of`] for a single target, but without an allocation and in no particular order.
+    pub fn of_one(&self, target: NodeId) -> impl Iterator<Item = NodeId> {
+        let (named, any) = (self.0.get(&target), self.0.get(&MANY));
+        let others =
+            any.into_iter().flatten().filter(move |&it| named.is_none_or(|named| !named.contains(it)));
+        named.into_iter().flatten().chain(others).copied()
+    }
+
     /// Returns the members that have hints. A member appears once for each of its targets.
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         self.0.values().flatten().copied()

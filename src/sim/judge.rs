@@ -430,6 +430,8 @@ impl Judge {
         }
     }
 
+    /// If this function were inlined, every event would have to probe the stack space for its copy of the store.
+    #[inline(never)]
     fn started(&mut self, world: &World, host: usize) {
         let (now, hosts) = (world.now(), world.hosts());
         self.stepped(world, host, 0);

@@ -1,6 +1,7 @@
 //! [`Chunks`]: a sequence in which an insertion or a removal moves only a few items.
 
 use alloc::vec::{self, Vec};
+use core::cmp::Ordering;
 use core::slice;
 
 /// A sequence that is divided into short vectors. A short sequence needs only one allocation.
@@ -50,13 +51,17 @@ impl<T> Chunks<T> {
         &mut self.chunk_mut(chunk)[at]
     }
 
-    /// Returns the position of the first item for which `is_before` is false, or the end if there is none.
-    pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> ChunkIndex {
-        let chunk = match self.earlier.len() {
-            0 => 0,
-            chunks => bisect(chunks, &|chunk| self.earlier[chunk].last().is_some_and(&is_before)),
-        };
-        (chunk, self.chunk(chunk).partition_point(is_before))
+    /// Returns the position of the item for which `compare` returns `Equal`, or else the position at which it belongs.
+    #[inline(never)]
+    pub fn search(&self, compare: impl Fn(&T) -> Ordering + Copy) -> Result<ChunkIndex, ChunkIndex> {
+        let chunk = if self.earlier.is_empty() { 0 } else { self.find_chunk(compare) };
+        self.chunk(chunk).binary_search_by(compare).map(|at| (chunk, at)).map_err(|at| (chunk, at))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn find_chunk(&self, compare: impl Fn(&T) -> Ordering) -> usize {
+        self.earlier.partition_point(|chunk| chunk.last().is_some_and(|last| compare(last).is_lt()))
     }
 
     #[inline(never)]
@@ -133,18 +138,6 @@ impl<T> Chunks<T> {
         let (front, middle) = (&self.earlier[from.0][from.1..], &self.earlier[from.0 + 1..to.0]);
         ChunkWalk { front: front.iter(), middle: middle.iter(), back: back.iter() }
     }
-}
-
-/// Returns the first index below `end` for which `is_before` is false, or else `end`. Few types ever have several
-/// chunks, so all of them share this search.
-#[inline(never)]
-fn bisect(mut end: usize, is_before: &dyn Fn(usize) -> bool) -> usize {
-    let mut start = 0;
-    while start < end {
-        let middle = start.midpoint(end);
-        (start, end) = if is_before(middle) { (middle + 1, end) } else { (start, middle) };
-    }
-    start
 }
 
 pub type Borrowed<'a, T> = ChunkWalk<slice::Iter<'a, Vec<T>>, slice::Iter<'a, T>>;

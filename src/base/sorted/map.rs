@@ -91,16 +91,13 @@ impl<K, V> SortedMap<K, V> {
 
 impl<K: Ord, V> SortedMap<K, V> {
     /// Returns the position of `key` or, if it is absent, the position at which it belongs.
-    #[inline(never)]
+    #[inline]
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<ChunkIndex, ChunkIndex>
     where
         K: Borrow<Q>,
     {
-        let at = self.0.partition_point(|(other, _)| other.borrow().cmp(key).is_lt());
-        match self.0.get(at) {
-            Some((other, _)) if other.borrow().cmp(key).is_eq() => Ok(at),
-            _ => Err(at),
-        }
+        // Most lookups ask about a rare condition, such as a member that is down.
+        if self.is_empty() { Err((0, 0)) } else { self.0.search(|(other, _)| other.borrow().cmp(key)) }
     }
 
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>

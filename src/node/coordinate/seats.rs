@@ -128,10 +128,9 @@ pub fn most_hinted(placement: &Placement, slot: Slot, level: Level, ctx: &Contex
         return None;
     }
     let is_dispensable = |&node: &NodeId| replicas.iter().all(|&it| it == node || ctx.responds(it));
-    let count = |node| known.of([node]).iter().filter(|&keeper| !replicas.contains(keeper)).count();
-    let (count, node) =
-        replicas.iter().copied().filter(is_dispensable).map(|node| (count(node), node)).max()?;
-    (count > KEEPERS_OF_ONE).then_some(node)
+    let count = |node| known.of_one(node).filter(|keeper| !replicas.contains(keeper)).count();
+    let counts = replicas.iter().map(|&node| (count(node), node));
+    Some(counts.filter(|(count, node)| *count > KEEPERS_OF_ONE && is_dispensable(node)).max()?.1)
 }
 
 /// Returns whether a request may ask all keepers after all, because it still lacks the `late` replicas. If these are

@@ -15,6 +15,7 @@ use std::format;
 use crate::base::checksum::{checksum, mix};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::sorted::SortedSet;
+use crate::node::fact::Fact;
 use crate::sim::judge::challenge;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::rehearsal::script::Rehearsal;
@@ -48,7 +49,14 @@ impl Rehearsals {
             let draw = mix(checksum(self.seed, fact.name().as_bytes()), before);
             (draw % (1_000_000 * (before + 1)) < self.share.0.into()).then_some((host, fact, draw))
         });
-        let Some((host, fact, draw)) = drawn else { return };
+        if let Some((host, fact, draw)) = drawn {
+            self.hold(world, host, fact, draw);
+        }
+    }
+
+    /// If this function were inlined, every event would have to probe the stack space for its copies of the host.
+    #[inline(never)]
+    fn hold(&mut self, world: &World, host: usize, fact: Fact, draw: u64) {
         let (name, result) = challenge::pose(world, host, Stream::new(draw, "challenge", 0));
         if result != Err(Cut::Excused) {
             self.challenges.insert(name);

@@ -243,7 +243,9 @@ impl Clock {
 }
 
 fn scaled(nanos: u64, rate: u64) -> u64 {
-    (u128::from(nanos) * u128::from(rate) / MILLION) as u64
+    // Every step reads the clocks, and a division of 128 bits is slow.
+    let million = MILLION as u64;
+    (nanos / million).wrapping_mul(rate).wrapping_add(nanos % million * rate / million)
 }
 
 #[cfg(test)]

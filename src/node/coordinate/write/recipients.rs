@@ -72,8 +72,9 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     pairs.iter().for_each(|&(node, target)| write.send_hint(node, target, op, ctx));
     if counting.sloppy && matches!(write.kind, WriteKind::Plain | WriteKind::Count(_)) {
         // A delete takes no chances, because the data that it misses stays for good.
-        write.doubted =
-            most_hinted(placement, slot, write.consistency.w, ctx).filter(|_| !write.is_plain_delete());
+        if !write.is_plain_delete() {
+            write.doubted = most_hinted(placement, slot, write.consistency.w, ctx);
+        }
         write.keepers = keepers(write, placement, ctx);
     }
     for &node in &write.keepers {

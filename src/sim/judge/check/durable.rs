@@ -34,13 +34,14 @@
 //! Clocks are exact sets of writes, so "covers" has neither false positives nor false negatives. No two requests for a
 //! key may share a dot.
 
+use core::cell::OnceCell;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
-use crate::base::sorted::SortedMap;
+use crate::base::map::Map;
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -108,7 +109,7 @@ fn check_key(
 ) -> u64 {
     let writes: Vec<&Operation> = operations.iter().copied().filter(|one| one.is_write()).collect();
     let mut acknowledged = 0;
-    let mut dots: SortedMap<Dot, &Operation> = SortedMap::new();
+    let mut dots: Map<Dot, &Operation> = Map::default();
     let (mut known, mut is_reported) = (None, false);
     // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
     // examines the values of edited keys.
@@ -134,7 +135,7 @@ fn check_key(
             judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
         } else if !held.holds(dot) && !replaces_all && !is_cleared && write.lifetime.is_none() {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes, held));
-            if !known.to_another(dot) && !known.by_another_try(cluster, write, operations) {
+            if !known.to_another(dot) && !known.by_another_try(write, operations) {
                 let why = || format!("lost; it was not replaced by any write that could have seen {dot}");
                 is_reported = true;
                 judge(write, "dropped", &why);
@@ -165,37 +166,47 @@ fn never_removed<'a>(writes: &[&'a Operation]) -> Option<&'a Operation> {
 }
 
 /// What the writes to a key could have seen when they replaced earlier versions.
-struct Known {
-    /// The union of the contexts that the writes carried.
-    told: Clock,
-    /// For each acknowledged write without a context, its dot and the clock from its response context. The clock covers
-    /// the writes that the coordinator had seen.
-    found: Vec<(Dot, Clock)>,
+struct Known<'a> {
+    cluster: ClusterId,
+    key: &'a Bytes,
+    /// The contexts that the writes carried.
+    told: Vec<Token<'a>>,
+    /// For each acknowledged write without a context, its dot and its response context. The context covers the writes
+    /// that the coordinator had seen.
+    found: Vec<(Dot, Token<'a>)>,
     /// Whether a write with neither a context nor a response may have replaced anything.
     anything: bool,
 }
 
-impl Known {
-    fn of(cluster: ClusterId, key: &Bytes, writes: &[&Operation], held: &Siblings) -> Known {
+/// A context that is decoded on demand. The last few contexts usually explain every missing version.
+type Token<'a> = (&'a Bytes, OnceCell<Clock>);
+
+impl<'a> Known<'a> {
+    fn of(cluster: ClusterId, key: &'a Bytes, writes: &[&'a Operation], held: &Siblings) -> Known<'a> {
         let values: Vec<Bytes> = held.versions().iter().filter_map(|version| version.value.clone()).collect();
         // Attempts at one request replace each other without a trace in any context.
         let has_ids = writes.iter().any(|write| write.request.is_some());
-        let mut known = Known { told: Clock::EMPTY, found: Vec::new(), anything: false };
-        let open = |token: &Bytes| context::open(cluster, key, token).unwrap_or_default();
+        let mut known = Known { cluster, key, told: Vec::new(), found: Vec::new(), anything: false };
         for write in writes.iter().filter(|write| write.class() != Class::Rejected) {
             match (&write.context, &write.result) {
                 (Some(_), _) if write.dot().is_none() && !has_ids && !may_stand(write, &values) => {}
-                (Some(token), _) => known.told.join(&open(token)),
-                (None, End::Written { dot, context, .. }) => known.found.push((*dot, open(context))),
+                (Some(token), _) => known.told.push((token, OnceCell::new())),
+                (None, End::Written { dot, context, .. }) => {
+                    known.found.push((*dot, (context, OnceCell::new())));
+                }
                 (None, _) => known.anything |= has_ids || may_stand(write, &values),
             }
         }
         known
     }
 
+    fn open<'t>(&self, (token, clock): &'t Token) -> &'t Clock {
+        clock.get_or_init(|| context::open(self.cluster, self.key, token).unwrap_or_default())
+    }
+
     /// Returns whether a version written by a different attempt of the same request may have been replaced. `write` is
     /// the acknowledged attempt.
-    fn by_another_try(&self, cluster: ClusterId, write: &Operation, operations: &[&Operation]) -> bool {
+    fn by_another_try(&self, write: &Operation, operations: &[&Operation]) -> bool {
         let is_try = |one: &&&Operation| one.request == write.request && one.class() != Class::Rejected;
         let tries = operations.iter().filter(is_try);
         let Some(first) = tries.clone().map(|one| one.start).min().filter(|_| write.request.is_some()) else {
@@ -204,12 +215,13 @@ impl Known {
         if tries.count() < 2 {
             return false;
         }
+        let told = self.told.iter().fold(Clock::EMPTY, |all, token| all.joined(self.open(token)));
         let is_read = |read: &&Operation| match &read.result {
             // A delete has no value by which to identify it.
             End::Found { values, context, .. }
                 if read.end > Some(first) && write.put().is_none_or(|value| values.contains(value)) =>
             {
-                context::open(cluster, &read.key, context).is_ok_and(|seen| self.told.descends(&seen))
+                context::open(self.cluster, &read.key, context).is_ok_and(|seen| told.descends(&seen))
             }
             _ => false,
         };
@@ -217,9 +229,10 @@ impl Known {
     }
 
     fn to_another(&self, dot: Dot) -> bool {
+        let covers = |token| self.open(token).covers(dot);
         self.anything
-            || self.told.covers(dot)
-            || self.found.iter().any(|(own, seen)| *own != dot && seen.covers(dot))
+            || self.told.iter().rev().any(covers)
+            || self.found.iter().rev().any(|(own, seen)| *own != dot && covers(seen))
     }
 }
 

@@ -25,10 +25,11 @@ impl World {
         let Input::Peer { from, .. } = input else { return None };
         let sender = self.hosts.get(host_of(from.node)?)?.sender?;
         let is_stale = sender.node == from.node && sender.generation.outdates(from.generation);
-        is_stale.then(|| Box::new(self.hosts[node].clone()))
+        is_stale.then(|| copy_of(&self.hosts[node]))
     }
 
     /// Compares the receiver with its clone before the effects of the receiver's step are applied.
+    #[inline(never)]
     pub(super) fn after_stale(&mut self, node: usize, mut before: Box<Host>) {
         if !self.scratch.outbox().facts.contains(&Fact::StaleFrame) {
             return; // The receiver has not learned of the newer process yet.
@@ -49,4 +50,10 @@ impl World {
             self.unexplained(node, "outdated-frame", what);
         }
     }
+}
+
+/// A host is large. If this function were inlined, every step would have to probe the stack space for one.
+#[inline(never)]
+fn copy_of(host: &Host) -> Box<Host> {
+    Box::new(host.clone())
 }
