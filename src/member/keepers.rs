@@ -3,6 +3,9 @@
 //! A read must also contact the members that keep hints for the key's replicas, because the hints may contain
 //! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with
 //! its heartbeat, so a node learns of a member's hints as soon as it sees that the member is back up.
+//!
+//! Hints that no quorum has counted contain nothing that a request must see. Every lost frame leaves such a hint, so
+//! nearly every member may have some. A member marks a target as [`optional`] if it has no other hints for it.
 
 use alloc::vec::Vec;
 
@@ -15,13 +18,22 @@ pub const TARGETS_MAX: usize = 32;
 /// A wildcard that matches any node.
 pub const MANY: NodeId = NodeId(u64::MAX);
 
+/// Returns the entry for a target whose hints only save repair work. It matches no node, so requests ignore it, even
+/// those of a version that knows no such entries.
+pub const fn optional(target: NodeId) -> NodeId {
+    NodeId(!target.0)
+}
+
 /// A map from each target to the members that keep hints for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Keepers(SortedMap<NodeId, SortedSet<NodeId>>);
 
-/// Returns the list to publish for a member that keeps hints for `targets`.
-pub fn published(targets: Vec<NodeId>) -> Vec<NodeId> {
-    if targets.len() > TARGETS_MAX { [MANY].into() } else { targets }
+/// Returns the list to publish for a member that keeps `lasting` hints for some targets, and only optional hints for
+/// the `others`.
+pub fn published(mut lasting: Vec<NodeId>, others: &[NodeId]) -> Vec<NodeId> {
+    let fits = lasting.len() + others.len() <= TARGETS_MAX || others.is_empty();
+    lasting.extend(if fits { others } else { &[MANY] }.iter().copied().map(optional));
+    if lasting.len() > TARGETS_MAX { [MANY].into() } else { lasting }
 }
 
 impl Keepers {
@@ -40,17 +52,18 @@ impl Keepers {
         }
     }
 
-    /// Returns whether `keeper` might have hints for `target`.
+    /// Returns whether `keeper` might have lasting hints for `target`.
     pub fn keeps(&self, keeper: NodeId, target: NodeId) -> bool {
         [target, MANY].iter().any(|target| self.0.get(target).is_some_and(|all| all.contains(&keeper)))
     }
 
-    /// Returns whether any member might have hints for `target`.
-    pub fn has_any_for(&self, target: NodeId) -> bool {
-        self.0.contains_key(&target) || self.0.contains_key(&MANY)
+    /// Returns the members that might have hints for `target`, even optional ones. A member may appear twice.
+    pub fn senders_to(&self, target: NodeId) -> impl Iterator<Item = NodeId> {
+        let entries = [target, MANY, optional(target), optional(MANY)].into_iter();
+        entries.filter_map(|entry| self.0.get(&entry)).flatten().copied()
     }
 
-    /// Returns the members that might have hints for any of `targets`.
+    /// Returns the members that might have lasting hints for any of `targets`.
     pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> SortedSet<NodeId> {
         let known = targets.into_iter().chain([MANY]).filter_map(|target| self.0.get(&target));
         known.flatten().copied().collect()
@@ -106,10 +119,21 @@ mod tests {
 
     #[test]
     fn a_member_with_too_many_targets_might_have_hints_for_any_node() {
-        let many: Vec<NodeId> = (0..=TARGETS_MAX as u64).map(NodeId).collect();
-        assert_eq!(published(many[1..].to_vec()), many[1..]);
+        let many: Vec<NodeId> = (1..=1 + TARGETS_MAX as u64).map(NodeId).collect();
+        assert_eq!(published(many[1..].to_vec(), &[]), many[1..]);
         let mut keepers = Keepers::default();
-        keepers.change(NodeId(9), &[], &published(many));
+        keepers.change(NodeId(9), &[], &published(many, &[]));
         assert!(keepers.keeps(NodeId(9), NodeId(1_000)) && keepers.of([]).contains(&NodeId(9)));
+    }
+
+    #[test]
+    fn requests_ignore_optional_hints_however_many_targets_they_have() {
+        let (keeper, target) = (NodeId(99), NodeId(50));
+        for count in [1, TARGETS_MAX as u64] {
+            let (mut keepers, others) = (Keepers::default(), Vec::from_iter((1..=count).map(NodeId)));
+            keepers.change(keeper, &[], &published([target].into(), &others));
+            assert!(keepers.keeps(keeper, target) && !keepers.keeps(keeper, NodeId(1)));
+            assert!(keepers.senders_to(NodeId(1)).eq([keeper]));
+        }
     }
 }

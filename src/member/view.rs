@@ -20,7 +20,7 @@ use crate::member::belief::Belief;
 use crate::member::detector::{Charges, ONE_CONVICTS, Sign};
 use crate::member::gossip::{Accusation, Card, Gossip, GossipLimits, News, Standing};
 use crate::member::health::{Health, Symptoms};
-use crate::member::keepers::{Keepers, published};
+use crate::member::keepers::Keepers;
 use crate::member::neighbours::{Ring, WATCHED};
 use crate::member::roster::{Peer, PeerIndex, Roster};
 use crate::member::rumour::{Rumours, doublings};
@@ -285,9 +285,8 @@ impl ClusterView {
         &self.keepers
     }
 
-    /// Sets the nodes for which this node keeps hints. The next heartbeat publishes this list.
+    /// Sets the [list](crate::member::keepers::published) of this node's hint targets for the next heartbeat.
     pub fn keep_for(&mut self, targets: Vec<NodeId>) {
-        let targets = published(targets);
         self.keepers.change(self.me.card.node, &self.me.keeps_for, &targets);
         self.me.keeps_for = targets;
     }

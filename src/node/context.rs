@@ -208,8 +208,7 @@ impl<'a> Context<'a> {
     pub fn awaits_hints(&self, target: NodeId) -> bool {
         let is_member = |node| self.placement.is_some_and(|placement| placement.member(node).is_some());
         let may_deliver = |node| !self.view.is_down(node) || is_member(node);
-        self.view.keepers().has_any_for(target)
-            && self.view.keepers().of([target]).into_iter().any(may_deliver)
+        self.view.keepers().senders_to(target).any(may_deliver)
     }
 
     /// Returns whether `node` has restarted but has [not answered](Responses::is_unreached) since.
@@ -420,6 +419,11 @@ impl<'a> Context<'a> {
     /// Returns how long a request may take merely because the nodes are busy.
     fn queueing(&self) -> Duration {
         self.waited.saturating_mul(QUEUES)
+    }
+
+    /// Returns whether `node` responds, and is likely to answer a query before the request stops waiting for it.
+    pub fn keeps_up(&self, node: NodeId) -> bool {
+        self.responds(node) && !self.responses.reads.has_long_queue(node, self.now.mono)
     }
 
     /// Sets a timer that fires if an operation is still pending after `patience`. Returns the timer's expiry time.

@@ -435,4 +435,8 @@ facts! {
     DiskAwaited = "disk_awaited",
     /// A page of a Merkle leaf was served from an earlier scan of its slot.
     SlotScanReused = "slot_scan_reused",
+    /// A keeper answered a query with a hint that it had just delivered.
+    HintRecalled = "hint_recalled",
+    /// A node found that another program had deleted its log or its identity file.
+    FileDeleted = "file_deleted",
 }

@@ -2,6 +2,8 @@
 //! again (Dynamo, section 4.6). A delivered hint is deleted only after the recipient has stored it on disk, and only if
 //! nothing has been added to the hint in the meantime.
 
+mod delivered;
+
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,10 +16,11 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
-use crate::member::keepers::MANY;
+use crate::member::keepers::{MANY, published};
 use crate::node::context::Context;
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
+use crate::node::hints::delivered::Delivered;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::hint_store::{self, Saved};
@@ -42,6 +45,7 @@ pub struct Hints {
     /// Whether damage may have kept some hints out of the index.
     is_partial: bool,
     handoffs: SortedMap<OpId, Handoff>,
+    delivered: Delivered,
     allowances: SortedMap<NodeId, Allowance>,
     /// How long the latest hand-off to each target took, or how long it was given before it timed out.
     durations: SortedMap<NodeId, Duration>,
@@ -61,6 +65,7 @@ struct Handoff {
     key: Bytes,
     /// The version of the hint that was sent.
     version: u64,
+    siblings: Arc<Siblings>,
     bytes: usize,
 }
 
@@ -73,6 +78,7 @@ impl Hints {
             index,
             is_partial: affects_hints(&store.engine.suspects(disk)),
             handoffs: SortedMap::new(),
+            delivered: Delivered::default(),
             allowances: SortedMap::new(),
             durations: SortedMap::new(),
             swept: None,
@@ -105,9 +111,10 @@ impl Hints {
         !self.is_partial && !self.index.owes(version)
     }
 
-    /// Forgets which hints a sweep is waiting for, because another cluster numbers its series independently.
+    /// Forgets the delivered hints and those that a sweep is waiting for, because another cluster numbers its series
+    /// independently.
     pub fn leave_cluster(&mut self) {
-        self.swept = None;
+        (self.swept, self.delivered) = Default::default();
     }
 
     /// Keeps a hint for `target` and replies once the hint is on disk. If this node's earlier hints for the key contain
@@ -145,8 +152,8 @@ impl Hints {
         }
     }
 
-    /// Replies with this node's merged hints for a key. Like a replica, this node returns only
-    /// data that is on disk.
+    /// Replies with this node's merged hints for a key, including those that it has just [delivered]. Like a replica,
+    /// this node returns only data that is on some disk.
     pub fn on_fetch(
         &mut self,
         from: NodeId,
@@ -162,11 +169,16 @@ impl Hints {
         let kept = hint_store::load_all(&mut replica.store, key, &targets, ctx.disk);
         // A node that asks for its own writes would take an unreadable hint for proof that there are none.
         // Hints for several targets may also be too large to send together.
-        let Some(kept) = kept.ok().filter(Siblings::is_valid) else {
+        let Some(mut kept) = kept.ok().filter(Siblings::is_valid) else {
             ctx.fact(Fact::DamageRefused);
             return ctx.send(from, Message::Fetched { op, held: Held::Refused });
         };
         let waits = !kept.is_empty() && replica.store.unsynced_hints.contains(key);
+        if let Some(mut all) = self.delivered.get(key, ctx).cloned() {
+            ctx.fact(Fact::HintRecalled);
+            all.merge(&kept);
+            kept = if all.is_valid() { all } else { kept };
+        }
         let reply = Message::Fetched { op, held: Held::Hints(Arc::new(kept)) };
         if waits {
             replica.reply_when_durable(replica.store.appended(), from, reply);
@@ -317,6 +329,7 @@ impl Hints {
                 break;
             }
         }
+        self.delivered.round(ctx);
         self.allowances.retain(|&target, _| self.index.kept_for(target) > 0);
         self.durations.retain(|&target, _| self.index.kept_for(target) > 0);
         let clients_suffer = ctx.clients.suffer();
@@ -354,8 +367,12 @@ impl Hints {
         let (kept, skips_max) = (self.index.kept_for(target), ctx.config.limits.hints_skipped);
         let mut skips = kept.min(skips_max);
         let allowance = self.allowances.get(&target).copied().unwrap_or_default();
-        let mut in_flight = self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
+        let mut in_flight: usize =
+            self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
+        // Every member may have hints for this target. Their windows would add up to a queue in which all time out.
+        let is_behind = ctx.usable(target) && !ctx.keeps_up(target);
         while skips > 0
+            && (in_flight == 0 || !is_behind)
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target)
         {
@@ -390,7 +407,7 @@ impl Hints {
                 }
             }
             in_flight += bytes;
-            self.handoffs.insert(op, Handoff { sent, deadline, target, to, key, version, bytes });
+            self.handoffs.insert(op, Handoff { sent, deadline, target, to, key, version, siblings, bytes });
         }
     }
 
@@ -431,7 +448,8 @@ impl Hints {
         if ack.is_some() && !handoff.to.is_empty() {
             return;
         }
-        let Some(Handoff { sent, deadline, target, key, version, bytes, .. }) = self.handoffs.remove(&op)
+        let Some(Handoff { sent, deadline, target, key, version, siblings, bytes, .. }) =
+            self.handoffs.remove(&op)
         else {
             return;
         };
@@ -447,6 +465,9 @@ impl Hints {
         self.allowances.entry(target).or_default().note(bytes, took, ctx.config.consistency.timeout);
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
+        if is_complete && self.index.lasts(&key) {
+            self.delivered.insert(&key, siblings, ctx);
+        }
         if !is_complete {
             ctx.fact(Fact::HintChanged);
         } else if self.forget(target, &key, replica, ctx) {
@@ -493,9 +514,12 @@ impl Hints {
         self.index.len()
     }
 
-    /// Returns the nodes for which this node keeps hints. A hint that damage hides could be for any node.
+    /// Returns the [list](published) of the nodes for which this node keeps hints. A hint that damage hides could be
+    /// for any node.
     pub fn targets(&self) -> Vec<NodeId> {
-        if self.is_partial { [MANY].into() } else { self.index.targets() }
+        let (lasting, others): (_, Vec<_>) =
+            self.index.targets().into_iter().partition(|&target| self.index.has_lasting(target));
+        if self.is_partial { [MANY].into() } else { published(lasting, &others) }
     }
 
     /// Returns whether this node keeps a hint for a key.

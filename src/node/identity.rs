@@ -212,6 +212,16 @@ pub fn settle(identity: &mut Identity, disk: &mut dyn Disk) -> Result<(), DiskEr
     replace(identity, Identity { memory: Memory::Whole, ..identity.clone() }, disk)
 }
 
+/// Writes the identity file again if another program has deleted it. Returns whether it was missing. After a failure,
+/// the next call tries again.
+pub fn replace_if_deleted(identity: &Identity, disk: &mut dyn Disk) -> bool {
+    let is_deleted = disk.len(FILE.name) == Err(DiskError::NotFound);
+    if is_deleted {
+        let _nothing_is_lost = FILE.replace(identity, disk);
+    }
+    is_deleted
+}
+
 fn replace(identity: &mut Identity, by: Identity, disk: &mut dyn Disk) -> Result<(), DiskError> {
     FILE.replace(&by, disk)?;
     *identity = by;

@@ -36,6 +36,9 @@ chosen_limits! {
     hints_dropped: usize = 1_024, 1 to 1 << 20;
     /// Hints per target that a round may skip because no replica can currently accept them.
     hints_skipped: usize = 64, 1 to 1 << 20;
+    /// Bytes of memory for the hints that a node has delivered within the last request timeout. The node still reports
+    /// them, because a request may have asked the replica just before the delivery.
+    delivered_bytes: usize = 4 << 20, 0 to 1 << 30;
     /// Bytes of memory for the clocks of the writes that a node has coordinated as a stand-in. While the node remembers
     /// a key's clock, an overwrite during the next outage does not lengthen it.
     stand_in_bytes: usize = 16 << 20, 0 to 1 << 30;

@@ -19,6 +19,7 @@ use crate::node::coordinate::Coordinator;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::errand::Errand;
 use crate::node::mechanisms::Mechanisms;
+use crate::node::pace::PATIENCE_MAX;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::repair::merkle::LEAVES;
@@ -97,6 +98,11 @@ impl<'a> Look<'a> {
     /// Returns whether `node` has fallen silent and has not responded since.
     pub fn is_in_doubt(self, node: NodeId) -> bool {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
+    }
+
+    /// Returns whether `node` answered its latest read later than any request would have waited.
+    pub fn was_late(self, node: NodeId) -> bool {
+        self.shared.responses.reads.punctuality(node).took() > PATIENCE_MAX
     }
 
     /// Returns whether `node` is unlikely to respond in time for a request.

@@ -18,6 +18,7 @@ use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
+use crate::node::identity;
 use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::origin::Origin;
@@ -220,6 +221,7 @@ impl Mechanisms {
                 }
             }
             Timer::Scrub => {
+                self.replace_deleted_files(ctx);
                 self.replica.store.engine.scrub();
                 ctx.out.facts.extend(self.replica.store.engine.reclaim().then_some(Fact::ReclamationStarted));
             }
@@ -368,6 +370,17 @@ impl Mechanisms {
     pub fn close(&mut self, ctx: &mut Context) {
         self.coordinator.writes.expire_all(&mut self.replica, ctx);
         self.coordinator.abandon(ctx);
+        self.replace_deleted_files(ctx);
+    }
+
+    /// Replaces the log and the identity file if another program has deleted them. The node could not start without
+    /// them, but only a start would read them.
+    fn replace_deleted_files(&mut self, ctx: &mut Context) {
+        if ctx.disk.responds() {
+            let lacks_log = self.replica.store.engine.check_log(ctx.disk);
+            let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk);
+            ctx.out.facts.extend((lacks_log || lacks_identity).then_some(Fact::FileDeleted));
+        }
     }
 
     /// Checks the invariants that hold between steps. To keep the check cheap, only the oldest operations are examined.

@@ -37,6 +37,8 @@ struct NodePace {
     /// The shortest response time so far, which reflects network distance rather than queueing.
     fastest: Option<Duration>,
     straggler: Option<Straggler>,
+    /// The latest operation that timed out without a response from the node.
+    expired: Option<OpId>,
 }
 
 /// The latest evidence of whether a node responds in time. Unlike a node's lag, this evidence never expires.
@@ -59,6 +61,11 @@ impl Punctuality {
     /// Returns whether a response time has been measured after `time`.
     pub fn is_newer_than(self, time: Instant) -> bool {
         self.answered.0 > time
+    }
+
+    /// Returns how long the latest response took.
+    pub fn took(self) -> Duration {
+        self.answered.1
     }
 
     /// Returns the time of the latest evidence.
@@ -106,6 +113,21 @@ impl Pace {
         // A client may have chosen a timeout that no node can meet.
         let missed = Some(started).filter(|_| now.since(started) > PATIENCE_MAX);
         pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
+    }
+
+    /// Like [`Pace::note_timeout`], for an operation whose response [may yet arrive](Pace::note_reply).
+    pub fn note_expired(&mut self, node: NodeId, op: OpId, started: Instant, now: Instant) {
+        self.note_timeout(node, started, now);
+        self.nodes.entry(node).or_default().expired = Some(op);
+    }
+
+    /// Records a response to `op`, which has ended. If it is no newer than an operation that has timed out, the cause
+    /// of that timeout was a queue rather than a lost frame.
+    pub fn note_reply(&mut self, node: NodeId, op: OpId, now: Instant) {
+        let pace = self.nodes.get_mut(&node).filter(|pace| Some(op) <= pace.expired);
+        if let Some(wait) = pace.and_then(|pace| pace.latest.as_mut()) {
+            *wait = Wait { ended: now, is_answered: true, ..*wait };
+        }
     }
 
     /// Records that `node` has responded after a `silence`. The response may belong to a request that has timed out, so
@@ -180,6 +202,14 @@ impl Pace {
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
+    }
+
+    /// Returns whether a request to `node` would probably spend more than [`PATIENCE_MAX`] in queues, including this
+    /// node's own. A late response is evidence only for as long as it took, because the node may merely have paused.
+    pub fn has_long_queue(&self, node: NodeId, now: Instant) -> bool {
+        let Some(NodePace { latest: Some(wait), fastest, .. }) = self.nodes.get(&node) else { return false };
+        let queued = wait.took.0.saturating_sub(fastest.unwrap_or_default().0);
+        wait.is_answered && queued > PATIENCE_MAX.0 && now.since(wait.ended) < wait.took
     }
 
     /// Returns whether a request that started at `started` is probably still queued at `node`. The request counts as

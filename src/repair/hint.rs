@@ -79,6 +79,8 @@ impl Default for HintIndex {
 struct Queue {
     hints: BTreeMap<Bytes, Hint>,
     in_flight: usize,
+    /// The number of [lasting](LASTING) hints.
+    lasting: usize,
     /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a repeatedly
     /// failing hint does not block the others.
     cursor: Option<Bytes>,
@@ -127,6 +129,7 @@ impl HintIndex {
         let queue = self.targets.entry(target).or_default();
         queue.hints.insert(key, hint);
         queue.in_flight += usize::from(sent.is_some());
+        queue.lasting += usize::from(since == LASTING);
     }
 
     /// Returns whether there is a hint for `target` and `key`.
@@ -137,6 +140,11 @@ impl HintIndex {
     /// Returns whether there is a [lasting](LASTING) hint for `key`.
     pub fn lasts(&self, key: &[u8]) -> bool {
         self.targets.values().any(|queue| queue.hints.get(key).is_some_and(|hint| hint.since == LASTING))
+    }
+
+    /// Returns whether there is a [lasting](LASTING) hint for `target`.
+    pub fn has_lasting(&self, target: NodeId) -> bool {
+        self.targets.get(&target).is_some_and(|queue| queue.lasting > 0)
     }
 
     /// Removes a hint. Returns false if the hint did not exist.
@@ -150,6 +158,7 @@ impl HintIndex {
         self.bytes -= hint.bytes;
         self.weight -= weight_of(key);
         queue.in_flight -= usize::from(hint.sent.is_some());
+        queue.lasting -= usize::from(hint.since == LASTING);
         if queue.hints.is_empty() {
             self.targets.remove(&target);
         }

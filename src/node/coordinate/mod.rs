@@ -286,6 +286,7 @@ impl Coordinator {
         if self.reads.began(op) {
             self.reads.on_fetched(op, from, held, replica, ctx);
         } else if !ctx.responses.end_probe(from, op, ctx.now.mono) {
+            ctx.responses.reads.note_reply(from, op, ctx.now.mono);
             let back = self.writes.on_fetched(op, from, &held, replica, ctx);
             self.begin_again(back, replica, ctx);
         }

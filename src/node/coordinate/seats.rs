@@ -74,11 +74,22 @@ pub fn further_stand_in(
         .or_else(|| preference::next_stand_in(placement, slot, |node| ctx.may_respond(node), seated))
 }
 
+/// The keepers that a request is prepared to ask.
+#[derive(Clone, Copy, Debug)]
+pub enum Reach {
+    /// Those that [keep up](Context::keeps_up). Queries whose replies come too late to count would keep the queues
+    /// long, and so hold up the very hand-off that ends them.
+    Prompt,
+    /// All that respond.
+    Responsive,
+    /// Also the silent ones that are [worth waiting for](is_worth_waiting_for).
+    Patient,
+}
+
 /// How a request chooses among the nodes that keep hints.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Inquiry {
-    /// Whether the request also asks the silent nodes that are [worth waiting for](is_worth_waiting_for).
-    pub is_patient: bool,
+    pub reach: Reach,
     /// The replica that the request [does not rely on](most_hinted).
     pub doubted: Option<NodeId>,
 }
@@ -104,7 +115,11 @@ impl Inquiry {
         }
         let replicas = placement.replicas(slot);
         let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
-        let can_ask = |node| ctx.responds(node) || self.is_patient && is_worth_waiting_for(node, slot, ctx);
+        let can_ask = |node| match self.reach {
+            Reach::Prompt => ctx.keeps_up(node),
+            Reach::Responsive => ctx.responds(node),
+            Reach::Patient => ctx.responds(node) || is_worth_waiting_for(node, slot, ctx),
+        };
         let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && can_ask(*node));
         // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
         // cluster, and a write that the other replicas have missed has left hints for those replicas too.

@@ -41,7 +41,7 @@ impl ExpiryBacklog {
     /// ends, each of its reads would also have to ask the keepers.
     pub fn release(&mut self, is_crowded: bool, ctx: &Context) -> Option<WallTime> {
         let has_left = |node| ctx.placement.is_none_or(|placement| placement.member(node).is_none());
-        let gets_hints = |node| ctx.view.keepers().of([node]).into_iter().any(|keeper| ctx.responds(keeper));
+        let gets_hints = |node| ctx.view.keepers().senders_to(node).any(|keeper| ctx.responds(keeper));
         let back = || self.absent.iter().copied().filter(|&node| answers_reads(node, ctx));
         self.returned = back().next().map(|_| self.returned.unwrap_or(ctx.now.mono));
         let is_over = is_crowded

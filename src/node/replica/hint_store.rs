@@ -52,6 +52,11 @@ pub fn clock(value: &[u8]) -> Option<Clock> {
     keyspace::decode_value(value).ok().map(|hint: StoredHint| hint.siblings.clock().clone())
 }
 
+/// Returns whether an encoded hint is [lasting](LASTING).
+pub fn lasts(value: &[u8]) -> bool {
+    keyspace::decode_value(value).is_ok_and(|hint: StoredHint| hint.since == LASTING)
+}
+
 /// Calls `each` with every hint's target, key and clock. The clock is `None` if the hint is damaged.
 pub fn each(
     store: &mut Store,

@@ -64,6 +64,12 @@ struct Folder {
     lock: File,
 }
 
+impl Drop for Folder {
+    fn drop(&mut self) {
+        self.directory.unlock();
+    }
+}
+
 /// A handle to a directory. Clones share state and can be used from multiple threads concurrently.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
@@ -91,9 +97,9 @@ impl RealDisk {
         let directory = Arc::new(Directory::open(path)?);
         let lock = directory.file(LOCK, OFlags::WRONLY | OFlags::CREATE)?;
         match lock.try_lock() {
-            Ok(()) => {}
             Err(fs::TryLockError::Error(error)) => return Err(error),
-            Err(fs::TryLockError::WouldBlock) => {
+            Ok(()) if directory.try_lock() => {}
+            _ => {
                 let text = std::format!("another process has {} open", path.display());
                 return Err(io::Error::new(ErrorKind::ResourceBusy, text));
             }
@@ -284,8 +290,7 @@ impl Disk for RealDisk {
     /// because it may hold the only copy of its data.
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         let open = self.folder.file(file, false)?;
-        let is_scrubbed = matches!(file.kind, FileKind::Table | FileKind::Manifest | FileKind::Current);
-        match is_scrubbed && self.folder.directory.lacks(&file.to_string()) {
+        match self.folder.directory.lacks(&file.to_string()) {
             true => Err(DiskError::NotFound),
             false => Ok(open.len()),
         }
@@ -496,6 +501,9 @@ mod tests {
         fs::remove_file(path).expect("the file exists");
         assert_eq!((disk.len(table), disk.read_at(table, 0, &mut [0; 4])), (Err(DiskError::NotFound), Ok(4)));
         assert_eq!((disk.remove(table), disk.append(table, b"new")), (Ok(()), Ok(0)));
+        fs::remove_file(disk.folder().join(LOCK)).expect("the file exists");
+        let second = RealDisk::open(disk.folder()).expect_err("the directory is still in use");
+        assert_eq!(second.kind(), ErrorKind::ResourceBusy);
         fs::remove_dir_all(disk.folder()).expect("the directory exists");
     }
 

@@ -140,6 +140,9 @@ pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
 
 /// Returns whether a running node has `path` open.
 pub fn is_in_use(path: &Path) -> io::Result<bool> {
+    if File::open(path).is_ok_and(|it| matches!(it.try_lock_shared(), Err(fs::TryLockError::WouldBlock))) {
+        return Ok(true);
+    }
     match File::open(path.join(LOCK)).map(|lock| lock.try_lock_shared()) {
         Ok(Ok(())) => Ok(false),
         Ok(Err(fs::TryLockError::WouldBlock)) => Ok(true),

@@ -3,7 +3,7 @@
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::base::id::NodeId;
 use crate::member::gossip::Join;
@@ -113,6 +113,10 @@ fn log_disk(fact: Fact, look: Look) {
         Fact::DamageRemains => warn!(
             "a table is damaged, and no other replica has its keys: check the health of the disk; if reads keep \
              failing, stop this node and run `kvnode data verify`"
+        ),
+        Fact::FileDeleted => error!(
+            "another program has deleted the log or the identity file: rewriting the data from memory and from open \
+             files; a crash now would lose it. Never delete files in the data directory, not even `wal-*`"
         ),
         Fact::TreesCounted => info!("the Merkle trees have been recomputed"),
         Fact::DamageRepaired => info!("a damaged table has been repaired"),

@@ -143,9 +143,10 @@ pub trait Inspect {
         !self.node().look().keepers().is_empty()
     }
 
-    /// Returns whether this node believes that `keeper` responds and has hints for `target`.
+    /// Returns whether this node believes that `keeper` responds in time and has lasting hints for `target`.
     fn expects_hints(&self, keeper: NodeId, target: NodeId) -> bool {
-        self.node().look().keepers().keeps(keeper, target) && !self.node().look().is_in_doubt(keeper)
+        let look = self.node().look();
+        look.keepers().keeps(keeper, target) && !look.is_in_doubt(keeper) && !look.was_late(keeper)
     }
 
     /// Returns the random number that identifies this node's disk.

@@ -150,7 +150,7 @@ pub enum Logged<'a> {
     /// The clock of a key's new data, or `None` if the node has removed the key.
     Data { position: Position, key: &'a [u8], clock: Option<Clock> },
     /// The clock of a hint's new data, or `None` if the node has deleted the hint.
-    Hint { position: Position, target: NodeId, key: &'a [u8], clock: Option<Clock> },
+    Hint { position: Position, target: NodeId, key: &'a [u8], clock: Option<Clock>, is_lasting: bool },
     /// The lowest ballot that the node will consider for a register, or `None` if it has removed the record.
     Promise { key: &'a [u8], least: Option<RegisterBallot> },
 }
@@ -180,7 +180,13 @@ impl DurableLog {
                 each(Logged::Data { position, key, clock });
             } else if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
                 let clock = value.map(|value| hint_store::clock(value).unwrap_or_default());
-                each(Logged::Hint { position, target, key, clock });
+                each(Logged::Hint {
+                    position,
+                    target,
+                    key,
+                    clock,
+                    is_lasting: value.is_some_and(hint_store::lasts),
+                });
             } else if let Some(key) = keyspace::parse_promise_key(engine_key) {
                 let promise = value.and_then(|value| keyspace::decode_value::<Promise>(value).ok());
                 each(Logged::Promise { key, least: promise.map(|promise| promise.least) });

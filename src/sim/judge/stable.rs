@@ -50,8 +50,7 @@ struct StableDisk {
     removed: Map<Bytes, Clock>,
     /// The end of the log when the node adopted these layouts.
     adopted: Position,
-    /// Each hint's clock and log position. The position is zero if the hint was read from the disk.
-    hints: SortedMap<(NodeId, Bytes), (Clock, Position)>,
+    hints: SortedMap<(NodeId, Bytes), HintState>,
     /// The promises for registers that were logged since the node started.
     promises: Map<Bytes, RegisterBallot>,
 }
@@ -61,12 +60,24 @@ struct StableDisk {
 pub struct StableHint {
     pub target: NodeId,
     pub key: Bytes,
-    state: (Clock, Position),
+    state: HintState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct HintState {
+    clock: Clock,
+    /// Zero if the hint was read from the disk.
+    position: Position,
+    is_lasting: bool,
 }
 
 impl StableHint {
     pub fn clock(&self) -> &Clock {
-        &self.state.0
+        &self.state.clock
+    }
+
+    pub fn is_lasting(&self) -> bool {
+        self.state.is_lasting
     }
 }
 
@@ -122,7 +133,10 @@ impl StableStorage {
         let hints = remains.as_mut().map(Remains::hints).unwrap_or_default();
         let hints = hints
             .into_iter()
-            .map(|(target, key, clock)| ((target, key), (clock, Position::default())))
+            .map(|(target, key, clock)| {
+                let is_lasting = remains.as_mut().is_some_and(|it| it.is_lasting(target, &key));
+                ((target, key), HintState { clock, position: Position::default(), is_lasting })
+            })
             .collect();
         let mut log = DurableLog::begin(&host.disk);
         log.iter_mut().for_each(|log| log.read(&host.disk, |_| ()));
@@ -177,12 +191,12 @@ impl StableStorage {
                     removed.insert(Bytes::new(key), last);
                 }
             }
-            Logged::Hint { position, target, key, clock: Some(clock) } => {
-                hints.insert((target, Bytes::new(key)), (clock, position));
+            Logged::Hint { position, target, key, clock: Some(clock), is_lasting } => {
+                hints.insert((target, Bytes::new(key)), HintState { clock, position, is_lasting });
             }
-            Logged::Hint { position, target, key, clock: None } => {
+            Logged::Hint { position, target, key, clock: None, .. } => {
                 let hint = hints.remove_entry(&(target, Bytes::new(key)));
-                deleted.extend(hint.map(|((target, key), (clock, _))| DeletedHint {
+                deleted.extend(hint.map(|((target, key), HintState { clock, .. })| DeletedHint {
                     position,
                     target,
                     key,
@@ -216,10 +230,14 @@ impl StableStorage {
         })
     }
 
-    /// Returns the first hint on a disk for a target that is not `skipped`.
-    pub fn first_hint_unless(&self, number: usize, skipped: impl Fn(NodeId) -> bool) -> Option<StableHint> {
+    /// Returns the first hint on a disk that is not `skipped`, given its target and whether it is lasting.
+    pub fn first_hint_unless(
+        &self,
+        number: usize,
+        skipped: impl Fn(NodeId, bool) -> bool,
+    ) -> Option<StableHint> {
         let ((target, key), state) =
-            self.disks[number].hints.iter().find(|((target, _), _)| !skipped(*target))?;
+            self.disks[number].hints.iter().find(|((target, _), hint)| !skipped(*target, hint.is_lasting))?;
         Some(StableHint { target: *target, key: key.clone(), state: state.clone() })
     }
 
@@ -259,7 +277,7 @@ impl StableStorage {
     pub fn has_hint(&self, number: usize, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         let hints = &self.disks[number].hints;
         let mut kept = targets.iter().filter_map(|target| hints.get(&(*target, key.clone())));
-        !hints.is_empty() && kept.any(|(clock, _)| clock.covers(dot))
+        !hints.is_empty() && kept.any(|hint| hint.clock.covers(dot))
     }
 
     /// Returns whether any disk holds the write `dot` in a hint for one of `targets`.
@@ -271,7 +289,7 @@ impl StableStorage {
     #[cfg(test)]
     pub(crate) fn first_hint(&self) -> Option<(usize, NodeId, Bytes, Clock)> {
         self.disks.iter().enumerate().find_map(|(number, disk)| {
-            let ((target, key), (clock, _)) = disk.hints.first_key_value()?;
+            let ((target, key), HintState { clock, .. }) = disk.hints.first_key_value()?;
             Some((number, *target, key.clone(), clock.clone()))
         })
     }

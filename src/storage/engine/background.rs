@@ -32,6 +32,17 @@ impl Engine {
         self.log_age >= LOG_AGE_MAX
     }
 
+    /// Returns whether another program has deleted the log. If so, the engine flushes the memtable as soon as it can,
+    /// and scrubs all tables, which may be gone too.
+    pub fn check_log(&mut self, disk: &mut dyn Disk) -> bool {
+        let is_deleted = disk.len(self.wal.active()) == Err(DiskError::NotFound);
+        if is_deleted {
+            self.log_age = LOG_AGE_MAX;
+            self.scrub_all();
+        }
+        is_deleted
+    }
+
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
     /// manifest sync are in flight at a time. If a log sync can start, this function first freezes a full memtable and
     /// appends the current write group to the log. An error means that the disk has failed.
@@ -153,12 +164,12 @@ impl Engine {
         }
     }
 
-    /// Prepares for [`Engine::close`]: if the logs are long, flushes the memtables so that the store can be reopened
-    /// quickly. Blocks until the flushes are durable, but gives up if the disk is full. Returns whether it attempted a
-    /// flush.
+    /// Prepares for [`Engine::close`]: if the logs are long or due for replacement, flushes the memtables so that the
+    /// store can be reopened quickly. Blocks until the flushes are durable, but gives up if the disk is full. Returns
+    /// whether it attempted a flush.
     pub fn shorten_log(&mut self, disk: &mut dyn Disk) -> Result<bool, Poisoned> {
         let bytes = self.wal.len() + self.frozen.as_ref().map_or(0, |frozen| frozen.log_len);
-        if bytes <= REPLAY_BYTES || !matches!(self.status, EngineStatus::Open) {
+        if bytes <= REPLAY_BYTES && !self.is_log_old() || !matches!(self.status, EngineStatus::Open) {
             return Ok(false);
         }
         // The engine cannot wait for the driver's results, so it redoes any unfinished work itself. A repeated flush

@@ -45,7 +45,9 @@ use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
-use crate::node::coordinate::seats::{Inquiry, dead_first, further_stand_in, may_ask_all, most_hinted};
+use crate::node::coordinate::seats::{
+    Inquiry, Reach, dead_first, further_stand_in, may_ask_all, most_hinted,
+};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::latency::Access;
@@ -382,7 +384,7 @@ impl Reads {
         self.answered.remove(op);
         ctx.fact(Fact::ReadExpired);
         for node in read.tally.waits_for() {
-            ctx.responses.reads.note_timeout(node, read.started, ctx.now.mono);
+            ctx.responses.reads.note_expired(node, op, read.started, ctx.now.mono);
         }
         if !read.replied {
             ctx.end_wait(op, read.late);
@@ -497,7 +499,7 @@ fn ask_keepers(
     ctx: &mut Context,
 ) {
     tally.skip_hints_for(doubted);
-    for node in (Inquiry { is_patient: false, doubted }).keepers(placement, slot_of(key), ctx) {
+    for node in (Inquiry { reach: Reach::Prompt, doubted }).keepers(placement, slot_of(key), ctx) {
         if !tally.asks(node) && !tally.asks_keeper(node) {
             tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
             ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
@@ -512,7 +514,7 @@ fn note_doubts(tally: &mut ReadTally, &Route { placement, slot, .. }: &Route, ct
     full.for_each(|node| tally.doubt(node));
     let known = ctx.view.keepers();
     for node in known.of(replicas.iter().copied()) {
-        if !ctx.responds(node) && !replicas.contains(&node) && placement.layout().member(node).is_some() {
+        if !ctx.keeps_up(node) && !replicas.contains(&node) && placement.layout().member(node).is_some() {
             tally.skip_keeper(|replica| known.keeps(node, replica));
         }
     }

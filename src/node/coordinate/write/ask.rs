@@ -22,7 +22,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::seats::{Inquiry, is_worth_waiting_for};
+use crate::node::coordinate::seats::{Inquiry, Reach, is_worth_waiting_for};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
@@ -142,9 +142,9 @@ fn has_usable_peer(route: &Route, ctx: &Context) -> bool {
 /// Returns whether another replica responds or, if no other replica is usable, a node that keeps hints does. Replicas
 /// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
 fn can_ask(route: &Route, ctx: &Context) -> bool {
+    let inquiry = Inquiry { reach: Reach::Responsive, doubted: None };
     route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.responds(node))
-        || !has_usable_peer(route, ctx)
-            && !Inquiry::default().keepers(route.placement, route.slot, ctx).is_empty()
+        || !has_usable_peer(route, ctx) && !inquiry.keepers(route.placement, route.slot, ctx).is_empty()
 }
 
 /// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
@@ -309,8 +309,12 @@ impl Questions {
         let replicas = route.placement.replicas(route.slot).iter().copied();
         let is_complete = replicas.clone().all(|node| ctx.responds(node));
         let is_strict = quorum.is_some() && !consistency.sloppy;
-        let inquiry =
-            Inquiry { is_patient: quorum.is_some() && request.command.needs_latest(), doubted: None };
+        let reach = match quorum {
+            None => Reach::Responsive,
+            Some(_) if request.command.needs_latest() => Reach::Patient,
+            Some(_) => Reach::Prompt,
+        };
+        let inquiry = Inquiry { reach, doubted: None };
         let mut waits_for =
             if is_strict { Vec::new() } else { inquiry.keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);

@@ -14,7 +14,7 @@ use crate::base::limits::PerReplica;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::seats::{
-    Inquiry, StandIns, dead_first, further_stand_in, has_news, is_worth_waiting_for, may_ask_all,
+    Inquiry, Reach, StandIns, dead_first, further_stand_in, has_news, is_worth_waiting_for, may_ask_all,
     most_hinted, stand_ins,
 };
 use crate::node::coordinate::write::hint_budget::HintBudget;
@@ -94,7 +94,8 @@ fn keepers(write: &WriteOp, placement: &Placement, ctx: &Context) -> Vec<NodeId>
     // A stand-in reports its hints when it acknowledges, but the replicas may meet W before that.
     let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, write.slot, ctx);
     // A put hides older data in most cases, so it is not worth a delay for every key of a replica that has hints.
-    let inquiry = Inquiry { is_patient: write.is_plain_delete(), doubted: write.doubted };
+    let reach = if write.is_plain_delete() { Reach::Patient } else { Reach::Prompt };
+    let inquiry = Inquiry { reach, doubted: write.doubted };
     inquiry.keepers_where(|node| node != ctx.me() && must_ask(node), placement, write.slot, ctx)
 }
 

@@ -5,7 +5,7 @@
 //! locked.
 
 use std::ffi::CStr;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -43,6 +43,17 @@ impl Directory {
             (Err(error), _) => error.kind() == io::ErrorKind::NotFound,
             _ => false,
         }
+    }
+
+    /// Locks the directory itself, because an operator may delete a lock file that seems stale. Returns false if
+    /// another handle has the lock. Some file systems cannot lock a directory, which is no error.
+    pub fn try_lock(&self) -> bool {
+        !matches!(self.handle.try_lock(), Err(TryLockError::WouldBlock))
+    }
+
+    /// Releases the lock, which must not last for as long as some thread is still using this handle.
+    pub fn unlock(&self) {
+        let _closing_releases_it_anyway = self.handle.unlock();
     }
 
     pub fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {

@@ -97,7 +97,7 @@ pub struct SetOptions<'a> {
 
 impl<'a> SetOptions<'a> {
     pub fn parse(mut words: &[&'a [u8]]) -> Result<SetOptions<'a>, String> {
-        let (mut only_if, mut gets, mut expiry) = (None, false, None);
+        let (mut only_if, mut gets, mut expiry, mut unit) = (None, false, None, None);
         while let [word, rest @ ..] = words {
             if is(word, "GET") {
                 (gets, words) = (true, rest);
@@ -105,7 +105,8 @@ impl<'a> SetOptions<'a> {
                 if *only_if.get_or_insert(next) != next {
                     return Err(SYNTAX.to_owned());
                 }
-            } else if expiry.is_some() {
+            } else if !unit.get_or_insert(word).eq_ignore_ascii_case(word) {
+                // As in Redis, an expiry option may be repeated, but not combined with another.
                 return Err(SYNTAX.to_owned());
             } else {
                 let (set, rest) = lifetime::option(words, "set", KEEP)?;

@@ -8,7 +8,7 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::member::gossip::{Gossip, News};
-use crate::member::keepers::MANY;
+use crate::member::keepers::{MANY, optional};
 use crate::node::fact::Fact;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -119,10 +119,14 @@ impl Keeper {
     }
 
     fn check_announced(&mut self, news: &News, node: &Subject) -> Option<Finding> {
-        let is_announced = |target| news.keeps_for.contains(&target) || news.keeps_for.contains(&MANY);
+        let is_announced = |target, is_lasting: bool| {
+            let lists = |entry| news.keeps_for.contains(&entry);
+            [target, MANY].into_iter().any(|entry| lists(entry) || !is_lasting && lists(optional(entry)))
+        };
         let now = node.world.now();
-        self.unannounced
-            .take_if(|(hint, ..)| is_announced(hint.target) || !node.stable.has_unchanged(node.host, hint));
+        self.unannounced.take_if(|(hint, ..)| {
+            is_announced(hint.target, hint.is_lasting()) || !node.stable.has_unchanged(node.host, hint)
+        });
         let Some((hint, heartbeat, since)) = &self.unannounced else {
             let hint = node.stable.first_hint_unless(node.host, is_announced);
             self.unannounced = hint.map(|hint| (hint, news.heartbeat, now));
