@@ -206,6 +206,11 @@ pub trait Disk {
     fn responds(&mut self) -> bool {
         true
     }
+
+    /// Returns whether another program has deleted one of the node's files. Returns false while the disk hangs.
+    fn has_lost(&mut self, file: FileName) -> bool {
+        self.responds() && self.len(file) == Err(DiskError::NotFound)
+    }
 }
 
 /// Reads an entire file. Returns [`DiskError::Io`] if the file is longer than `limit` bytes.

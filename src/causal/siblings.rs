@@ -239,6 +239,12 @@ impl<V: Value> SiblingsOf<V> {
         dots.any(|dot| (dot.actor.node == node || self.accepted.is_some()) && dot.series() < series)
     }
 
+    /// Returns whether a node that is no replica of the key has coordinated any version or part.
+    pub fn has_guest_write(&self) -> bool {
+        let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
+        dots.any(|dot| dot.actor.is_guest())
+    }
+
     /// Returns whether a floor at `series` would cover a version, a part or the whole clock.
     pub fn has_data_before(&self, series: u32) -> bool {
         let mut dots = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));

@@ -4,8 +4,8 @@
 //! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with
 //! its heartbeat, so a node learns of a member's hints as soon as it sees that the member is back up.
 //!
-//! Hints that no quorum has counted contain nothing that a request must see. Every lost frame leaves such a hint, so
-//! nearly every member may have some. A member marks a target as [`optional`] if it has no other hints for it.
+//! Requests do not need a hint if no quorum has counted it and a replica has its write. Every lost frame leaves such a
+//! hint, so nearly every member may have some. A member marks a target as [`optional`] if it has no other hints for it.
 
 use alloc::vec::Vec;
 
@@ -28,12 +28,12 @@ pub const fn optional(target: NodeId) -> NodeId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Keepers(SortedMap<NodeId, SortedSet<NodeId>>);
 
-/// Returns the list to publish for a member that keeps `lasting` hints for some targets, and only optional hints for
+/// Returns the list to publish for a member that keeps `needed` hints for some targets, and only optional hints for
 /// the `others`.
-pub fn published(mut lasting: Vec<NodeId>, others: &[NodeId]) -> Vec<NodeId> {
-    let fits = lasting.len() + others.len() <= TARGETS_MAX || others.is_empty();
-    lasting.extend(if fits { others } else { &[MANY] }.iter().copied().map(optional));
-    if lasting.len() > TARGETS_MAX { [MANY].into() } else { lasting }
+pub fn published(mut needed: Vec<NodeId>, others: &[NodeId]) -> Vec<NodeId> {
+    let fits = needed.len() + others.len() <= TARGETS_MAX || others.is_empty();
+    needed.extend(if fits { others } else { &[MANY] }.iter().copied().map(optional));
+    if needed.len() > TARGETS_MAX { [MANY].into() } else { needed }
 }
 
 impl Keepers {
@@ -52,7 +52,7 @@ impl Keepers {
         }
     }
 
-    /// Returns whether `keeper` might have lasting hints for `target`.
+    /// Returns whether `keeper` might have needed hints for `target`.
     pub fn keeps(&self, keeper: NodeId, target: NodeId) -> bool {
         [target, MANY].iter().any(|target| self.0.get(target).is_some_and(|all| all.contains(&keeper)))
     }
@@ -63,7 +63,7 @@ impl Keepers {
         entries.filter_map(|entry| self.0.get(&entry)).flatten().copied()
     }
 
-    /// Returns the members that might have lasting hints for any of `targets`.
+    /// Returns the members that might have needed hints for any of `targets`.
     pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> SortedSet<NodeId> {
         let known = targets.into_iter().chain([MANY]).filter_map(|target| self.0.get(&target));
         known.flatten().copied().collect()

@@ -27,6 +27,7 @@ use crate::node::replica::hint_store::{self, Saved};
 use crate::node::replica::names::READ_MAX;
 use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, keyspace, note_error};
+use crate::node::responses::prompt;
 use crate::quorum::write::Ack;
 use crate::repair::allowance::Allowance;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
@@ -292,6 +293,9 @@ impl Hints {
             Ok(Saved { bytes, since, position }) => {
                 let before = self.index.bytes();
                 self.index.insert(target, key.clone(), bytes, since);
+                if siblings.has_guest_write() {
+                    self.index.mark_needed(target, key);
+                }
                 // A hint that shrinks makes no room if there are too many hints.
                 let are_few = self.index.weight() < ctx.config.limits.hints_max;
                 replica.refused_hint.take_if(|_| are_few && self.index.bytes() < before);
@@ -370,7 +374,8 @@ impl Hints {
         let mut in_flight: usize =
             self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
         // Every member may have hints for this target. Their windows would add up to a queue in which all time out.
-        let is_behind = ctx.usable(target) && !ctx.keeps_up(target);
+        let is_behind = ctx.responses.reads.has_long_queue(target, ctx.now.mono)
+            && self.durations.get(&target).is_some_and(|&took| took > prompt(ctx.config.consistency.timeout));
         while skips > 0
             && (in_flight == 0 || !is_behind)
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
@@ -465,7 +470,7 @@ impl Hints {
         self.allowances.entry(target).or_default().note(bytes, took, ctx.config.consistency.timeout);
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
-        if is_complete && self.index.lasts(&key) {
+        if is_complete && self.index.is_needed(target, &key) {
             self.delivered.insert(&key, siblings, ctx);
         }
         if !is_complete {
@@ -517,9 +522,9 @@ impl Hints {
     /// Returns the [list](published) of the nodes for which this node keeps hints. A hint that damage hides could be
     /// for any node.
     pub fn targets(&self) -> Vec<NodeId> {
-        let (lasting, others): (_, Vec<_>) =
-            self.index.targets().into_iter().partition(|&target| self.index.has_lasting(target));
-        if self.is_partial { [MANY].into() } else { published(lasting, &others) }
+        let (needed, others): (_, Vec<_>) =
+            self.index.targets().into_iter().partition(|&target| self.index.has_needed(target));
+        if self.is_partial { [MANY].into() } else { published(needed, &others) }
     }
 
     /// Returns whether this node keeps a hint for a key.

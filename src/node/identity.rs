@@ -215,7 +215,7 @@ pub fn settle(identity: &mut Identity, disk: &mut dyn Disk) -> Result<(), DiskEr
 /// Writes the identity file again if another program has deleted it. Returns whether it was missing. After a failure,
 /// the next call tries again.
 pub fn replace_if_deleted(identity: &Identity, disk: &mut dyn Disk) -> bool {
-    let is_deleted = disk.len(FILE.name) == Err(DiskError::NotFound);
+    let is_deleted = disk.has_lost(FILE.name);
     if is_deleted {
         let _nothing_is_lost = FILE.replace(identity, disk);
     }

@@ -19,7 +19,6 @@ use crate::node::coordinate::Coordinator;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::errand::Errand;
 use crate::node::mechanisms::Mechanisms;
-use crate::node::pace::PATIENCE_MAX;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::repair::merkle::LEAVES;
@@ -100,9 +99,9 @@ impl<'a> Look<'a> {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
     }
 
-    /// Returns whether `node` answered its latest read later than any request would have waited.
-    pub fn was_late(self, node: NodeId) -> bool {
-        self.shared.responses.reads.punctuality(node).took() > PATIENCE_MAX
+    /// Returns whether the latest responses of `node` have shown a long queue, however long ago.
+    pub fn had_long_queue(self, node: NodeId) -> bool {
+        self.shared.responses.reads.has_long_queue(node, Instant::ZERO)
     }
 
     /// Returns whether `node` is unlikely to respond in time for a request.

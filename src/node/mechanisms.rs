@@ -376,11 +376,9 @@ impl Mechanisms {
     /// Replaces the log and the identity file if another program has deleted them. The node could not start without
     /// them, but only a start would read them.
     fn replace_deleted_files(&mut self, ctx: &mut Context) {
-        if ctx.disk.responds() {
-            let lacks_log = self.replica.store.engine.check_log(ctx.disk);
-            let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk);
-            ctx.out.facts.extend((lacks_log || lacks_identity).then_some(Fact::FileDeleted));
-        }
+        let lacks_log = self.replica.store.engine.check_log(ctx.disk);
+        let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk);
+        ctx.out.facts.extend((lacks_log || lacks_identity).then_some(Fact::FileDeleted));
     }
 
     /// Checks the invariants that hold between steps. To keep the check cheap, only the oldest operations are examined.

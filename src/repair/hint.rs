@@ -79,8 +79,8 @@ impl Default for HintIndex {
 struct Queue {
     hints: BTreeMap<Bytes, Hint>,
     in_flight: usize,
-    /// The number of [lasting](LASTING) hints.
-    lasting: usize,
+    /// The number of hints that [requests need](Hint::is_needed).
+    needed: usize,
     /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a repeatedly
     /// failing hint does not block the others.
     cursor: Option<Bytes>,
@@ -91,6 +91,8 @@ struct Hint {
     bytes: usize,
     /// When the hint's oldest write was stored, or [`LASTING`].
     since: WallTime,
+    /// Whether requests must see the hint: a quorum may have counted it, or no replica may have its write.
+    is_needed: bool,
     /// A version number that changes whenever a write is added to the hint.
     version: u64,
     /// A lower bound on the versions whose writes the target has not stored yet.
@@ -125,11 +127,21 @@ impl HintIndex {
         self.weight += weight_of(&key);
         self.by_age.insert((since, target, key.clone()));
         self.places.insert((slot_of(&key), key.clone()));
-        let hint = Hint { bytes, since, version: self.next_version, undelivered, sent };
+        let is_needed = since == LASTING || before.is_some_and(|before| before.is_needed);
+        let hint = Hint { bytes, since, is_needed, version: self.next_version, undelivered, sent };
         let queue = self.targets.entry(target).or_default();
         queue.hints.insert(key, hint);
         queue.in_flight += usize::from(sent.is_some());
-        queue.lasting += usize::from(since == LASTING);
+        queue.needed += usize::from(is_needed);
+    }
+
+    /// Records that requests need a hint even if it is not [lasting](LASTING).
+    pub fn mark_needed(&mut self, target: NodeId, key: &[u8]) {
+        if let Some(queue) = self.targets.get_mut(&target)
+            && let Some(hint) = queue.hints.get_mut(key)
+        {
+            queue.needed += usize::from(!core::mem::replace(&mut hint.is_needed, true));
+        }
     }
 
     /// Returns whether there is a hint for `target` and `key`.
@@ -142,9 +154,14 @@ impl HintIndex {
         self.targets.values().any(|queue| queue.hints.get(key).is_some_and(|hint| hint.since == LASTING))
     }
 
-    /// Returns whether there is a [lasting](LASTING) hint for `target`.
-    pub fn has_lasting(&self, target: NodeId) -> bool {
-        self.targets.get(&target).is_some_and(|queue| queue.lasting > 0)
+    /// Returns whether requests need the hint for `target` and `key`.
+    pub fn is_needed(&self, target: NodeId, key: &[u8]) -> bool {
+        self.targets.get(&target).and_then(|queue| queue.hints.get(key)).is_some_and(|hint| hint.is_needed)
+    }
+
+    /// Returns whether requests need any hint for `target`.
+    pub fn has_needed(&self, target: NodeId) -> bool {
+        self.targets.get(&target).is_some_and(|queue| queue.needed > 0)
     }
 
     /// Removes a hint. Returns false if the hint did not exist.
@@ -158,7 +175,7 @@ impl HintIndex {
         self.bytes -= hint.bytes;
         self.weight -= weight_of(key);
         queue.in_flight -= usize::from(hint.sent.is_some());
-        queue.lasting -= usize::from(hint.since == LASTING);
+        queue.needed -= usize::from(hint.is_needed);
         if queue.hints.is_empty() {
             self.targets.remove(&target);
         }

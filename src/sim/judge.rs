@@ -430,8 +430,7 @@ impl Judge {
         }
     }
 
-    /// If this function were inlined, every event would have to probe the stack space for its copy of the store.
-    #[inline(never)]
+    #[inline(never)] // Every event would otherwise probe the stack space for a copy of the store.
     fn started(&mut self, world: &World, host: usize) {
         let (now, hosts) = (world.now(), world.hosts());
         self.stepped(world, host, 0);

@@ -118,4 +118,11 @@ mod tests {
         assert_eq!(allowance([(1, 5), (2, 4), (4, 4)]), 1);
         assert_eq!(allowance((1..99).map(|at| (at, at))), 250);
     }
+
+    #[test]
+    fn a_failed_step_shrinks_the_window() {
+        let mut window = Window { extra: 10, ..Window::default() };
+        window.note_failure();
+        assert_eq!(window.size(99), 25);
+    }
 }

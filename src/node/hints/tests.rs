@@ -6,6 +6,7 @@ use crate::base::sorted::SortedSet;
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
+use crate::member::keepers::optional;
 use crate::node::testing::{Bench, ME, written};
 use crate::ring::history::History;
 use crate::ring::layout::Layout;
@@ -329,4 +330,53 @@ fn a_rerouted_hint_stays_until_every_recipient_has_stored_it() {
         hints.len()
     });
     assert_eq!(left.collect::<Vec<_>>(), [1, 1, 0]);
+}
+
+/// Stores a hint for `key`, and delivers it.
+fn deliver(hints: &mut Hints, bench: &mut Bench, key: &Bytes) {
+    let target = bench.others(key)[0];
+    keep(hints, bench, target, key);
+    bench.sync();
+    bench.act(|replica, ctx| hints.round(replica, ctx));
+    let sent = bench.sent();
+    let [(_, Message::Store { op, .. })] = sent.as_slice() else { panic!("{sent:?}") };
+    bench.act(|replica, ctx| hints.on_stored(*op, target, Some(Ack::OnDisk), replica, ctx));
+    bench.sync();
+}
+
+fn reports(hints: &mut Hints, bench: &mut Bench, key: &Bytes) -> bool {
+    bench.act(|replica, ctx| hints.on_fetch(PEER, OP, key, replica, ctx));
+    matches!(&bench.sent()[..], [(_, Message::Fetched { held: Held::Hints(kept), .. })] if !kept.is_empty())
+}
+
+#[test]
+fn a_delivered_hint_is_reported_for_one_request_timeout() {
+    let mut bench = Bench::new(5);
+    let (mut hints, key) = (hints(&mut bench), bench.key(false));
+    deliver(&mut hints, &mut bench, &key);
+    for is_reported in [true, true, false] {
+        bench.act(|replica, ctx| hints.round(replica, ctx));
+        assert_eq!((hints.len(), reports(&mut hints, &mut bench, &key)), (0, is_reported));
+        bench.pass(bench.shared.config.consistency.timeout.divided(2));
+    }
+}
+
+#[test]
+fn the_oldest_delivered_hints_make_room_for_others() {
+    let mut bench = Bench::new(5);
+    bench.shared.config.limits.delivered_bytes = 1_500;
+    let (mut hints, keys) = (hints(&mut bench), ["a", "b", "c"].map(Bytes::from));
+    keys.iter().for_each(|key| deliver(&mut hints, &mut bench, key));
+    assert_eq!(keys.map(|key| reports(&mut hints, &mut bench, &key)), [false, true, true]);
+}
+
+#[test]
+fn a_target_is_optional_until_a_quorum_may_rely_on_one_of_its_hints() {
+    let mut bench = Bench::new(5);
+    let (mut hints, key) = (hints(&mut bench), bench.key(false));
+    let target = bench.others(&key)[0];
+    for (op, listed) in [(NO_REPLY, optional(target)), (OP, target), (NO_REPLY, target)] {
+        bench.act(|replica, ctx| hints.on_hint((PEER, op), target, &key, &written("value"), replica, ctx));
+        assert_eq!(hints.targets(), [listed]);
+    }
 }

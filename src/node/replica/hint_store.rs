@@ -40,8 +40,11 @@ pub fn index(hints: &mut HintIndex, store: &mut Store, disk: &mut dyn Disk) -> R
             && !hints.has(target, key)
         {
             // A damaged hint is treated as very old, so the node soon drops it and reports the loss.
-            let since = keyspace::decode_value(value).map_or(WallTime(0), |hint: StoredHint| hint.since);
+            let StoredHint { since, siblings } = keyspace::decode_value(value).unwrap_or_default();
             hints.insert(target, Bytes::new(key), engine_key.len() + value.len(), since);
+            if siblings.has_guest_write() {
+                hints.mark_needed(target, key);
+            }
         }
         true
     })

@@ -290,10 +290,15 @@ impl Disk for RealDisk {
     /// because it may hold the only copy of its data.
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         let open = self.folder.file(file, false)?;
-        match self.folder.directory.lacks(&file.to_string()) {
+        let is_scrubbed = matches!(file.kind, FileKind::Table | FileKind::Manifest | FileKind::Current);
+        match is_scrubbed && self.has_lost(file) {
             true => Err(DiskError::NotFound),
             false => Ok(open.len()),
         }
+    }
+
+    fn has_lost(&mut self, file: FileName) -> bool {
+        self.folder.directory.lacks(&file.to_string())
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {

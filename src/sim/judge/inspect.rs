@@ -143,10 +143,10 @@ pub trait Inspect {
         !self.node().look().keepers().is_empty()
     }
 
-    /// Returns whether this node believes that `keeper` responds in time and has lasting hints for `target`.
+    /// Returns whether this node believes that `keeper` responds in time and has needed hints for `target`.
     fn expects_hints(&self, keeper: NodeId, target: NodeId) -> bool {
         let look = self.node().look();
-        look.keepers().keeps(keeper, target) && !look.is_in_doubt(keeper) && !look.was_late(keeper)
+        look.keepers().keeps(keeper, target) && !look.is_in_doubt(keeper) && !look.had_long_queue(keeper)
     }
 
     /// Returns the random number that identifies this node's disk.

@@ -35,7 +35,7 @@ impl Engine {
     /// Returns whether another program has deleted the log. If so, the engine flushes the memtable as soon as it can,
     /// and scrubs all tables, which may be gone too.
     pub fn check_log(&mut self, disk: &mut dyn Disk) -> bool {
-        let is_deleted = disk.len(self.wal.active()) == Err(DiskError::NotFound);
+        let is_deleted = disk.has_lost(self.wal.active());
         if is_deleted {
             self.log_age = LOG_AGE_MAX;
             self.scrub_all();

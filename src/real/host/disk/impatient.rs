@@ -220,6 +220,11 @@ impl Disk for Impatient {
         disk.len(file)
     }
 
+    /// Waits for the writer only if the file seems to be missing, because its creation may still be queued.
+    fn has_lost(&mut self, file: FileName) -> bool {
+        self.disk.has_lost(file) && self.responds() && self.settled().is_ok_and(|disk| disk.has_lost(file))
+    }
+
     fn is_cold(&mut self) -> bool {
         self.disk.is_cold()
     }

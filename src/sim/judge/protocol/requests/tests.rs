@@ -192,6 +192,7 @@ fn hints_must_be_read_and_must_reach_their_targets() {
             }
         }),
     ];
-    let crash = "{ crash = { at = '1100ms', for = '1s', node = 'n1', on = 'now' } }";
-    assert_found("nodes = 4", "mix = { get = 1, put = 1 }", crash, &distortions);
+    // The node announces its stop, so the writes get stand-ins, whose hints the requests need.
+    let stop = "{ stop = { at = '1100ms', for = '1s', node = 'n1' } }";
+    assert_found("nodes = 4", "mix = { get = 1, put = 1 }", stop, &distortions);
 }
