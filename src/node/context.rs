@@ -281,6 +281,9 @@ impl<'a> Context<'a> {
         if to == self.me() {
             self.own.push_back(message);
         } else {
+            if let Message::Fetch { op, .. } = message {
+                self.responses.queues.note_query(to, op, self.now.mono);
+            }
             self.out.sends.push(Send { to: Target::Node(to), message });
         }
     }
@@ -421,9 +424,9 @@ impl<'a> Context<'a> {
         self.waited.saturating_mul(QUEUES)
     }
 
-    /// Returns whether `node` responds, and is likely to answer a query before the request stops waiting for it.
+    /// Returns whether `node` responds, and another query would not add to its [congestion](super::queues).
     pub fn keeps_up(&self, node: NodeId) -> bool {
-        self.responds(node) && !self.responses.reads.has_long_queue(node, self.now.mono)
+        self.responds(node) && self.responses.queues.blockage(node, self.now.mono).is_none()
     }
 
     /// Sets a timer that fires if an operation is still pending after `patience`. Returns the timer's expiry time.

@@ -95,6 +95,9 @@ impl ExpiredKeys {
         if self.is_clock_ahead(ctx) || !replica.numbering.is_current() {
             return Vec::new();
         }
+        if self.backlog.awaits_own_hints(ctx) && !is_crowded(replica, ctx) {
+            return Vec::new();
+        }
         let room = self.window.size(ctx.config.limits.expired_deleted).saturating_sub(self.open.len());
         self.is_blocked = room == 0;
         if let Some(pass) = self.pass.as_ref().filter(|_| self.is_blocked) {

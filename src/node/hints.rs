@@ -374,7 +374,7 @@ impl Hints {
         let mut in_flight: usize =
             self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
         // Every member may have hints for this target. Their windows would add up to a queue in which all time out.
-        let is_behind = ctx.responses.reads.has_long_queue(target, ctx.now.mono)
+        let is_behind = ctx.responses.queues.congestion(target).is_some()
             && self.durations.get(&target).is_some_and(|&took| took > prompt(ctx.config.consistency.timeout));
         while skips > 0
             && (in_flight == 0 || !is_behind)
@@ -417,10 +417,13 @@ impl Hints {
     }
 
     /// Returns the timeout for a hand-off of `bytes`. If a link needed more than the request timeout for one value, a
-    /// fixed timeout would fill the link with copies for ever. A small hint is far more likely to be lost than slow.
+    /// fixed timeout would fill the link with copies for ever. A small hint is far more likely to be lost than slow,
+    /// unless a queue is long.
     fn patience(&self, target: NodeId, bytes: usize, ctx: &Context) -> Duration {
         let (timeout, latest) = (ctx.config.consistency.timeout, self.durations.get(&target).copied());
-        let longest = timeout.saturating_mul(bytes.div_ceil(BYTES_PER_TIMEOUT).clamp(1, TIMEOUTS_MAX) as u64);
+        let is_congested = ctx.responses.queues.congestion(target).is_some();
+        let timeouts = if is_congested { TIMEOUTS_MAX } else { bytes.div_ceil(BYTES_PER_TIMEOUT) };
+        let longest = timeout.saturating_mul(timeouts.clamp(1, TIMEOUTS_MAX) as u64);
         latest.unwrap_or_default().saturating_mul(2).clamp(timeout, longest)
     }
 

@@ -99,9 +99,9 @@ impl<'a> Look<'a> {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
     }
 
-    /// Returns whether the latest responses of `node` have shown a long queue, however long ago.
-    pub fn had_long_queue(self, node: NodeId) -> bool {
-        self.shared.responses.reads.has_long_queue(node, Instant::ZERO)
+    /// Returns whether this node takes `node` for [congested](crate::node::queues).
+    pub fn is_congested(self, node: NodeId) -> bool {
+        self.shared.responses.queues.congestion(node).is_some()
     }
 
     /// Returns whether `node` is unlikely to respond in time for a request.

@@ -50,6 +50,7 @@ pub mod origin;
 pub mod outbox;
 pub mod outlook;
 pub mod pace;
+pub mod queues;
 pub mod relapses;
 pub mod repair;
 pub mod replica;

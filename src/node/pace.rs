@@ -37,31 +37,6 @@ struct NodePace {
     /// The shortest response time so far, which reflects network distance rather than queueing.
     fastest: Option<Duration>,
     straggler: Option<Straggler>,
-    /// The latest operation that timed out without a response from the node, and when it started.
-    expired: Option<(OpId, Instant)>,
-    queue: Option<LongQueue>,
-}
-
-/// An unbroken series of responses that each spent more than [`PATIENCE_MAX`] in queues.
-#[derive(Clone, Copy, Debug, Hash)]
-struct LongQueue {
-    /// When the first of these responses arrived.
-    since: Instant,
-    /// Whether a request sent after that was late too. A pause on either side delays only one round of requests.
-    persists: bool,
-    /// The latest response is evidence only for as long as it took.
-    until: Instant,
-}
-
-impl NodePace {
-    fn note_queueing(&mut self, started: Instant, now: Instant) {
-        let took = now.since(started);
-        let is_long = took.0.saturating_sub(self.fastest.unwrap_or_default().0) > PATIENCE_MAX.0;
-        let earlier = self.queue.filter(|queue| started.since(queue.until) < MEMORY);
-        let since = earlier.map_or(now, |queue| queue.since);
-        let persists = earlier.is_some_and(|queue| queue.persists || started >= since);
-        self.queue = is_long.then_some(LongQueue { since, persists, until: now + took.min(MEMORY) });
-    }
 }
 
 /// The latest evidence of whether a node responds in time. Unlike a node's lag, this evidence never expires.
@@ -122,7 +97,6 @@ impl Pace {
         pace.punctuality.answered = (now, took);
         pace.fastest = Some(pace.fastest.map_or(took, |fastest| fastest.min(took)));
         pace.straggler.take_if(|straggler| straggler.started <= started);
-        pace.note_queueing(started, now);
     }
 
     /// Records that a request has timed out without a response from `node`.
@@ -132,21 +106,6 @@ impl Pace {
         // A client may have chosen a timeout that no node can meet.
         let missed = Some(started).filter(|_| now.since(started) > PATIENCE_MAX);
         pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
-    }
-
-    /// Like [`Pace::note_timeout`], for an operation whose response [may yet arrive](Pace::note_reply).
-    pub fn note_expired(&mut self, node: NodeId, op: OpId, started: Instant, now: Instant) {
-        self.note_timeout(node, started, now);
-        self.nodes.entry(node).or_default().expired = Some((op, started));
-    }
-
-    /// Records a response to `op`, which has ended. If it is no newer than an operation that has timed out, the cause
-    /// of that timeout was a queue rather than a lost frame.
-    pub fn note_reply(&mut self, node: NodeId, op: OpId, now: Instant) {
-        let Some(pace) = self.nodes.get_mut(&node) else { return };
-        if let Some((_, started)) = pace.expired.filter(|&(expired, _)| op <= expired) {
-            pace.note_queueing(started, now);
-        }
     }
 
     /// Records that `node` has responded after a `silence`. The response may belong to a request that has timed out, so
@@ -221,15 +180,6 @@ impl Pace {
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
-    }
-
-    /// Returns whether a request to `node` would probably spend more than [`PATIENCE_MAX`] in queues, including this
-    /// node's own.
-    pub fn has_long_queue(&self, node: NodeId, now: Instant) -> bool {
-        self.nodes
-            .get(&node)
-            .and_then(|pace| pace.queue)
-            .is_some_and(|queue| queue.persists && now < queue.until)
     }
 
     /// Returns whether a request that started at `started` is probably still queued at `node`. The request counts as
@@ -313,35 +263,5 @@ mod tests {
         assert!(!pace.is_queued(SLOW, at(290), at(320)), "an overtaken request must not count");
         pace.note_timeout(SLOW, at(0), at(2000));
         assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "a timeout must not imply queueing");
-    }
-
-    #[test]
-    fn a_queue_is_long_only_after_two_late_rounds_and_only_for_as_long_as_the_last_one_took() {
-        let mut pace = usually(2);
-        let rounds = [
-            (0, 300, false),
-            (300, 700, false),
-            (700, 1_200, false),
-            (750, 1_200, false),
-            (1_200, 1_700, true),
-        ];
-        for (started, ended, is_long) in rounds {
-            pace.note(SLOW, at(started), at(ended));
-            assert_eq!(pace.has_long_queue(SLOW, at(ended)), is_long, "{started}");
-        }
-        assert_eq!([2_199, 2_200].map(|now| pace.has_long_queue(SLOW, at(now))), [true, false]);
-        pace.note(SLOW, at(9_000), at(9_500));
-        assert!(!pace.has_long_queue(SLOW, at(9_500)), "the earlier rounds are too old to count");
-    }
-
-    #[test]
-    fn a_timeout_shows_a_long_queue_only_if_the_node_is_still_answering_older_requests() {
-        let mut pace = usually(2);
-        pace.note(FAST, at(0), at(1_500));
-        pace.note_expired(FAST, OpId(7), at(1_500), at(3_500));
-        for (op, is_long) in [(8, false), (7, true)] {
-            pace.note_reply(FAST, OpId(op), at(4_000));
-            assert_eq!(pace.has_long_queue(FAST, at(4_000)), is_long);
-        }
     }
 }

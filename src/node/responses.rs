@@ -27,6 +27,7 @@ use crate::node::config::Config;
 use crate::node::congestion::Congestion;
 use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
+use crate::node::queues::Queues;
 use crate::node::relapses::Relapses;
 use crate::node::resends::Resends;
 
@@ -68,6 +69,7 @@ pub enum Absence {
 pub struct Responses {
     pub reads: Pace,
     pub writes: Pace,
+    pub queues: Queues,
     pub resends: Resends,
     pub idle: IdleLinks,
     pub congestion: Congestion,
@@ -104,6 +106,7 @@ impl Default for Responses {
         Responses {
             reads: Pace::default(),
             writes: Pace::default(),
+            queues: Queues::default(),
             resends: Resends::default(),
             idle: IdleLinks::default(),
             congestion: Congestion::default(),

@@ -283,10 +283,10 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        ctx.responses.queues.note_reply(from, op, ctx.waited, ctx.now.mono);
         if self.reads.began(op) {
             self.reads.on_fetched(op, from, held, replica, ctx);
         } else if !ctx.responses.end_probe(from, op, ctx.now.mono) {
-            ctx.responses.reads.note_reply(from, op, ctx.now.mono);
             let back = self.writes.on_fetched(op, from, &held, replica, ctx);
             self.begin_again(back, replica, ctx);
         }

@@ -82,8 +82,28 @@ pub enum Reach {
     Prompt,
     /// All that respond.
     Responsive,
-    /// Also the silent ones that are [worth waiting for](is_worth_waiting_for).
+    /// Also the silent ones that are [worth waiting for](is_worth_waiting_for), but none whose queue outlasts the
+    /// longest wait.
     Patient,
+}
+
+impl Reach {
+    /// The deletion of an expired key reads from all replicas, and must see a hinted extension of the key's lifetime.
+    pub fn of_read(level: Level) -> Reach {
+        if level == Level::All { Reach::Responsive } else { Reach::Prompt }
+    }
+
+    fn includes(self, keeper: NodeId, slot: Slot, ctx: &Context) -> bool {
+        match self {
+            Reach::Prompt => ctx.keeps_up(keeper),
+            Reach::Responsive => ctx.responds(keeper),
+            Reach::Patient => {
+                let blockage = ctx.responses.queues.blockage(keeper, ctx.now.mono);
+                (ctx.responds(keeper) || is_worth_waiting_for(keeper, slot, ctx))
+                    && blockage.is_none_or(|took| took <= ctx.config.consistency.timeout.divided(2))
+            }
+        }
+    }
 }
 
 /// How a request chooses among the nodes that keep hints.
@@ -115,12 +135,8 @@ impl Inquiry {
         }
         let replicas = placement.replicas(slot);
         let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
-        let can_ask = |node| match self.reach {
-            Reach::Prompt => ctx.keeps_up(node),
-            Reach::Responsive => ctx.responds(node),
-            Reach::Patient => ctx.responds(node) || is_worth_waiting_for(node, slot, ctx),
-        };
-        let keepers = placement.fallbacks(slot).filter(|node| keeps(node) && can_ask(*node));
+        let keepers =
+            placement.fallbacks(slot).filter(|node| keeps(node) && self.reach.includes(*node, slot, ctx));
         // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
         // cluster, and a write that the other replicas have missed has left hints for those replicas too.
         let dead = only_dead_replica(placement, slot, ctx).filter(|_| placement.sets(slot).is_none());

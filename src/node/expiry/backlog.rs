@@ -17,6 +17,10 @@ pub fn answers_reads(node: NodeId, ctx: &Context) -> bool {
     ctx.responds(node) && !ctx.placement.is_some_and(|placement| is_rebuilding(node, placement, ctx.view))
 }
 
+fn gets_hints(node: NodeId, ctx: &Context) -> bool {
+    ctx.view.keepers().senders_to(node).any(|keeper| ctx.responds(keeper))
+}
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiryBacklog {
     /// A lower bound on the index entries of the waiting keys.
@@ -27,9 +31,18 @@ pub struct ExpiryBacklog {
     returned: Option<Instant>,
     /// Whether the latest pass was over the backlog.
     had_turn: bool,
+    /// The time of the first call to [`ExpiryBacklog::awaits_own_hints`].
+    started: Option<Instant>,
 }
 
 impl ExpiryBacklog {
+    /// Returns whether this node has just started and is still receiving its hints. The keys that have expired during
+    /// its absence are a backlog too.
+    pub fn awaits_own_hints(&mut self, ctx: &Context) -> bool {
+        ctx.now.mono.since(*self.started.get_or_insert(ctx.now.mono)) < HANDOFF_MAX
+            && gets_hints(ctx.me(), ctx)
+    }
+
     /// Adds the index entry for `until`.
     pub fn add(&mut self, until: WallTime, absent: Option<NodeId>) {
         self.from = Some(self.from.map_or(until, |from| from.min(until)));
@@ -41,14 +54,15 @@ impl ExpiryBacklog {
     /// ends, each of its reads would also have to ask the keepers.
     pub fn release(&mut self, is_crowded: bool, ctx: &Context) -> Option<WallTime> {
         let has_left = |node| ctx.placement.is_none_or(|placement| placement.member(node).is_none());
-        let gets_hints = |node| ctx.view.keepers().senders_to(node).any(|keeper| ctx.responds(keeper));
         let back = || self.absent.iter().copied().filter(|&node| answers_reads(node, ctx));
         self.returned = back().next().map(|_| self.returned.unwrap_or(ctx.now.mono));
         let is_over = is_crowded
             || self.returned.is_some_and(|since| ctx.now.mono.since(since) >= HANDOFF_MAX)
-            || back().any(|node| !gets_hints(node))
+            || back().any(|node| !gets_hints(node, ctx))
             || self.absent.iter().copied().any(has_left);
-        is_over.then(|| core::mem::take(self).from)?
+        is_over.then(|| {
+            core::mem::replace(self, ExpiryBacklog { started: self.started, ..Self::default() }).from
+        })?
     }
 
     /// Removes the entries before `end` and returns their lower bound. At most every other call succeeds, so that

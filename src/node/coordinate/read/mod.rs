@@ -216,7 +216,8 @@ impl Reads {
             Held::Refused => {
                 ctx.fact(Fact::FetchRefused);
                 if let Some(placement) = ctx.placement.filter(|_| read.tally.trusts(node) && !read.replied) {
-                    ask_keepers(&mut read.tally, op, &read.key, None, placement, ctx);
+                    let inquiry = Inquiry { reach: Reach::of_read(read.consistency.r), doubted: None };
+                    ask_keepers(&mut read.tally, op, &read.key, inquiry, placement, ctx);
                 }
                 read.tally.late(node);
                 ask_stand_ins(read, op, ctx);
@@ -294,7 +295,8 @@ impl Reads {
             && read.tally.needs_skipped_hints()
             && may_ask_all(absent.iter().copied().filter(|&node| read.tally.trusts(node)), ctx)
         {
-            ask_keepers(&mut read.tally, op, &read.key, None, placement, ctx);
+            let inquiry = Inquiry { reach: Reach::of_read(read.consistency.r), doubted: None };
+            ask_keepers(&mut read.tally, op, &read.key, inquiry, placement, ctx);
         }
         if read.consistency.sloppy {
             ctx.out.facts.extend((!absent.is_empty()).then_some(Fact::PassedOver));
@@ -384,7 +386,7 @@ impl Reads {
         self.answered.remove(op);
         ctx.fact(Fact::ReadExpired);
         for node in read.tally.waits_for() {
-            ctx.responses.reads.note_expired(node, op, read.started, ctx.now.mono);
+            ctx.responses.reads.note_timeout(node, read.started, ctx.now.mono);
         }
         if !read.replied {
             ctx.end_wait(op, read.late);
@@ -476,7 +478,9 @@ fn start_tally(
     let absent = replicas.filter(|&node| !if sloppy { ctx.responds(node) } else { ctx.usable(node) });
     let absent: PerReplica<NodeId> = absent.collect();
     if sloppy {
-        ask_keepers(tally, op, key, most_hinted(placement, slot, consistency.r, ctx), placement, ctx);
+        let (reach, doubted) =
+            (Reach::of_read(consistency.r), most_hinted(placement, slot, consistency.r, ctx));
+        ask_keepers(tally, op, key, Inquiry { reach, doubted }, placement, ctx);
         note_doubts(tally, route, ctx);
         let keeps = |node| absent.iter().any(|&target| ctx.view.keepers().keeps(node, target));
         let promoted =
@@ -488,18 +492,18 @@ fn start_tally(
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
 }
 
-/// Asks the nodes that keep hints for the key's replicas and have not been asked yet. If a replica is `doubted`, asks
+/// Asks the nodes that keep hints for the key's replicas and have not been asked yet. If a replica is doubted, asks
 /// only a few for that one.
 fn ask_keepers(
     tally: &mut ReadTally,
     op: OpId,
     key: &Bytes,
-    doubted: Option<NodeId>,
+    inquiry: Inquiry,
     placement: &Placement,
     ctx: &mut Context,
 ) {
-    tally.skip_hints_for(doubted);
-    for node in (Inquiry { reach: Reach::Prompt, doubted }).keepers(placement, slot_of(key), ctx) {
+    tally.skip_hints_for(inquiry.doubted);
+    for node in inquiry.keepers(placement, slot_of(key), ctx) {
         if !tally.asks(node) && !tally.asks_keeper(node) {
             tally.ask_keeper(node, None, |replica| ctx.view.keepers().keeps(node, replica));
             ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
@@ -514,7 +518,8 @@ fn note_doubts(tally: &mut ReadTally, &Route { placement, slot, .. }: &Route, ct
     full.for_each(|node| tally.doubt(node));
     let known = ctx.view.keepers();
     for node in known.of(replicas.iter().copied()) {
-        if !ctx.keeps_up(node) && !replicas.contains(&node) && placement.layout().member(node).is_some() {
+        let is_skipped = !ctx.keeps_up(node) && !tally.asks_keeper(node);
+        if is_skipped && !replicas.contains(&node) && placement.layout().member(node).is_some() {
             tally.skip_keeper(|replica| known.keeps(node, replica));
         }
     }
