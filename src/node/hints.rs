@@ -27,7 +27,6 @@ use crate::node::replica::hint_store::{self, Saved};
 use crate::node::replica::names::READ_MAX;
 use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, keyspace, note_error};
-use crate::node::responses::prompt;
 use crate::quorum::write::Ack;
 use crate::repair::allowance::Allowance;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
@@ -374,8 +373,11 @@ impl Hints {
         let mut in_flight: usize =
             self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
         // Every member may have hints for this target. Their windows would add up to a queue in which all time out.
-        let is_behind = ctx.responses.queues.congestion(target).is_some()
-            && self.durations.get(&target).is_some_and(|&took| took > prompt(ctx.config.consistency.timeout));
+        let is_behind = ctx.responses.queues.congestion(target, ctx.now.mono).is_some()
+            && self
+                .durations
+                .get(&target)
+                .is_some_and(|&took| took > ctx.config.consistency.timeout.divided(2));
         while skips > 0
             && (in_flight == 0 || !is_behind)
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
@@ -421,7 +423,7 @@ impl Hints {
     /// unless a queue is long.
     fn patience(&self, target: NodeId, bytes: usize, ctx: &Context) -> Duration {
         let (timeout, latest) = (ctx.config.consistency.timeout, self.durations.get(&target).copied());
-        let is_congested = ctx.responses.queues.congestion(target).is_some();
+        let is_congested = ctx.responses.queues.congestion(target, ctx.now.mono).is_some();
         let timeouts = if is_congested { TIMEOUTS_MAX } else { bytes.div_ceil(BYTES_PER_TIMEOUT) };
         let longest = timeout.saturating_mul(timeouts.clamp(1, TIMEOUTS_MAX) as u64);
         latest.unwrap_or_default().saturating_mul(2).clamp(timeout, longest)

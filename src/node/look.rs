@@ -99,9 +99,9 @@ impl<'a> Look<'a> {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
     }
 
-    /// Returns whether this node takes `node` for [congested](crate::node::queues).
-    pub fn is_congested(self, node: NodeId) -> bool {
-        self.shared.responses.queues.congestion(node).is_some()
+    /// Returns whether the latest replies of `node` have shown [congestion](crate::node::queues), however long ago.
+    pub fn was_congested(self, node: NodeId) -> bool {
+        self.shared.responses.queues.congestion(node, Instant::ZERO).is_some()
     }
 
     /// Returns whether `node` is unlikely to respond in time for a request.

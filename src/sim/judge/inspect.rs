@@ -146,7 +146,7 @@ pub trait Inspect {
     /// Returns whether this node believes that `keeper` responds in time and has needed hints for `target`.
     fn expects_hints(&self, keeper: NodeId, target: NodeId) -> bool {
         let look = self.node().look();
-        look.keepers().keeps(keeper, target) && !look.is_in_doubt(keeper) && !look.is_congested(keeper)
+        look.keepers().keeps(keeper, target) && !look.is_in_doubt(keeper) && !look.was_congested(keeper)
     }
 
     /// Returns the random number that identifies this node's disk.

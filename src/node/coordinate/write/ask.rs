@@ -22,7 +22,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::seats::{Inquiry, Reach, is_worth_waiting_for, most_hinted};
+use crate::node::coordinate::seats::{Inquiry, Reach, is_worth_waiting_for};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
@@ -309,12 +309,12 @@ impl Questions {
         let replicas = route.placement.replicas(route.slot).iter().copied();
         let is_complete = replicas.clone().all(|node| ctx.responds(node));
         let is_strict = quorum.is_some() && !consistency.sloppy;
-        let (reach, doubted) = match quorum {
-            None => (Reach::Responsive, None),
-            Some(_) if request.command.needs_latest() => (Reach::Patient, None),
-            Some(_) => (Reach::Prompt, most_hinted(route.placement, route.slot, consistency.w, ctx)),
+        let reach = match quorum {
+            None => Reach::Responsive,
+            Some(_) if request.command.needs_latest() => Reach::Patient,
+            Some(_) => Reach::Prompt,
         };
-        let inquiry = Inquiry { reach, doubted };
+        let inquiry = Inquiry { reach, doubted: None };
         let mut waits_for =
             if is_strict { Vec::new() } else { inquiry.keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
