@@ -98,7 +98,11 @@ impl Queues {
 
     /// Returns the same only while a query to `node` is under way, so that another would add to the congestion.
     pub fn blockage(&self, node: NodeId, now: Instant) -> Option<Duration> {
-        self.0.get(&node).filter(|queue| queue.free_from() > Some(now))?.congestion()
+        let queue = self.0.get(&node).filter(|queue| queue.free_from() > Some(now))?;
+        let ((_, sent), late) = queue.timed.zip(queue.late)?;
+        // After a gap, the queue may have drained, so the new query has to be late itself.
+        let is_current = sent.since(late.arrived) <= PATIENCE_MAX || now.since(sent) > PATIENCE_MAX;
+        queue.congestion().filter(|_| is_current)
     }
 }
 
@@ -142,7 +146,11 @@ mod tests {
         assert_eq!(queues.blockage(PEER, at(2_000)), None);
         queues.note_query(PEER, OpId(2_000), at(2_000));
         queues.note_reply(PEER, OpId(1_000), Duration::ZERO, at(2_001));
-        assert_eq!([3_999, 4_000].map(|now| queues.blockage(PEER, at(now)).is_some()), [true, false]);
+        let is_blocked = [2_100, 2_101, 3_999, 4_000].map(|now| queues.blockage(PEER, at(now)).is_some());
+        assert_eq!(is_blocked, [false, true, true, false]);
+        let mut queues = after(&CONGESTED);
+        queues.note_query(PEER, OpId(1_301), at(1_301));
+        assert!(queues.blockage(PEER, at(1_301)).is_some(), "the queue has had no time to drain");
     }
 
     #[test]

@@ -177,13 +177,13 @@ fn a_replica_is_advised_to_start_with_an_empty_directory_and_recovers_its_data()
 }
 
 #[test]
-fn a_stop_saves_the_data_of_a_node_whose_log_and_identity_file_have_been_deleted() {
+fn a_stop_saves_the_data_of_a_node_whose_files_have_been_deleted() {
     let (scratch, ports) = (Scratch::new(), free_ports(2));
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
     node.start();
     assert_eq!(node.connect().insist(&["SET", "key", "value"]), Value::from("OK"));
-    for kind in ["wal", "identity"] {
-        fs::remove_file(file(&node.data(), kind)).expect("the directory is writable");
+    for entry in fs::read_dir(node.data()).expect("a directory") {
+        fs::remove_file(entry.expect("an entry").path()).expect("the directory is writable");
     }
     assert!(node.terminate().success());
     assert!(node.log().contains("another program has deleted"), "{}", node.log());

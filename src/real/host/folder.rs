@@ -99,9 +99,11 @@ impl fmt::Display for FolderError {
                     name.display()
                 )
             }
-            FolderError::Busy { path } => {
-                write!(f, "{} is in use by another node process: stop that process first", path.display())
-            }
+            FolderError::Busy { path } => write!(
+                f,
+                "{} is in use by another node process, or another program has locked it: stop that process first",
+                path.display()
+            ),
             FolderError::Io { path, error } if path.is_dir() => write!(
                 f,
                 "cannot use {} as the data directory: {error}; make it writable for this user (check its owner, its \

@@ -33,11 +33,14 @@ impl Engine {
     }
 
     /// Returns whether another program has deleted the log. If so, the engine flushes the memtable as soon as it can,
-    /// and scrubs all tables, which may be gone too.
+    /// rewrites the manifest and scrubs all tables, because these may be gone too.
     pub fn check_log(&mut self, disk: &mut dyn Disk) -> bool {
         let is_deleted = disk.has_lost(self.wal.active());
         if is_deleted {
             self.log_age = LOG_AGE_MAX;
+            if let ManifestScrub::Aged(_) = self.manifest_scrub {
+                self.manifest_scrub = ManifestScrub::Damaged;
+            }
             self.scrub_all();
         }
         is_deleted
