@@ -264,3 +264,28 @@ fn concurrent_edits_of_a_large_key_share_a_write_and_keep_their_own_results() {
         assert!(matches!(reply.outcome, Outcome::Written { result, .. } if result as u64 == reply.tag.0));
     }
 }
+
+#[test]
+fn the_replicas_get_a_whole_timeout_even_if_the_client_has_less_time_left() {
+    let (mut bench, mut writes) = (Bench::new(3), Writes::default());
+    let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    let timeout = bench.shared.config.consistency.timeout.divided(2);
+    let begun = bench.act(|replica, ctx| {
+        let placement = ctx.placement.expect("the cluster has formed");
+        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+        let (asker, consistency) =
+            (Asker::Client(ClientTag(1)), Consistency { timeout, ..Consistency::default() });
+        let learned = Some(Learned::Own(Certainty::Asked, 0));
+        writes.begin_if_sure(asker, &route, &request, &consistency, learned, replica, ctx)
+    });
+    begun.expect("all replicas are up");
+    let op = *writes.open.keys().next().expect("the write is open");
+    bench.act(|replica, ctx| writes.on_stored(op, ME, Some(Ack::OnDisk), None, replica, ctx));
+    for expected in [0, 2] {
+        bench.pass(timeout);
+        bench.act(|replica, ctx| writes.on_deadline(op, replica, ctx));
+        let hints = bench.sent().into_iter().filter(|(_, message)| matches!(message, Message::Hint { .. }));
+        assert_eq!(hints.count(), expected);
+    }
+}
