@@ -16,10 +16,10 @@ const MEMORY: Duration = Duration::from_secs(2);
 const DISTANCE_MEMORY: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Queues(SortedMap<NodeId, Queue>);
+pub struct Queues(SortedMap<NodeId, PeerQueue>);
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
-struct Queue {
+struct PeerQueue {
     /// The newest operation that has sent a query. A repeated query cannot be timed.
     newest: Option<OpId>,
     /// The query that is being timed, and when it was sent.
@@ -38,7 +38,7 @@ struct LateReply {
     previous: Option<Duration>,
 }
 
-impl Queue {
+impl PeerQueue {
     fn congestion(&self) -> Option<Duration> {
         self.late.and_then(|late| Some(late.took.min(late.previous?)))
     }

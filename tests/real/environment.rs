@@ -53,11 +53,11 @@ fn a_node_with_a_configuration_file_enforces_the_users_from_the_environment() {
         ]);
     });
     let mut client = node.connect();
-    assert!(node.log().contains("without a `secret`"), "{}", node.log());
     assert!(client.call(&["AUTH", "old"]).is_error());
     assert_eq!(client.call(&["AUTH", "new"]), Value::from("OK"));
     assert_eq!(client.call(&["AUTH", "shop", "123"]), Value::from("OK"));
     assert_eq!(client.insist(&["SET", "cart:a", "1"]), Value::from("OK"));
+    assert!(node.log().contains("without a `secret`"), "{}", node.log());
     for forbidden in [&["GET", "bank:a"][..], &["KV.BACKUP"]] {
         assert!(client.call(forbidden).bytes().starts_with(b"-NOPERM"), "{forbidden:?}");
     }
