@@ -11,6 +11,7 @@ pub mod invariant;
 pub mod limits;
 pub mod map;
 pub mod name;
+pub mod preload;
 pub mod recent;
 pub mod rng;
 pub mod site;

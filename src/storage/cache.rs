@@ -39,7 +39,7 @@ use crate::base::map::Map;
 use crate::storage::table::Footer;
 
 /// A block's ID: its table number and offset. File numbers are never reused, so the blocks of removed tables are never
-/// read again and are eventually evicted.
+/// read again.
 pub type BlockId = (u64, u64);
 
 /// The ratio of the total cache size to the size of the short queue.
@@ -51,6 +51,8 @@ const HITS_TO_STAY: i8 = 2;
 const HITS_MAX: i8 = 3;
 /// The hit count of a prefetched block. Its first lookup counts as the miss that it would otherwise have been.
 const UNUSED: i8 = -1;
+/// The most blocks that the removal of one table frees, so that it cannot stall the node.
+const FREED_MAX: usize = 1024;
 
 /// What the cache knows about a block.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -227,10 +229,16 @@ impl Cache {
         true
     }
 
-    /// Removes a table's footer and filter.
+    /// Removes a table's footer and filter, and the oldest blocks if their tables are gone. Otherwise, a small but busy
+    /// store would fill the whole cache with useless blocks.
     pub fn forget_table(&mut self, table: u64) {
         let filter = self.tables.remove(&table).and_then(|known| known.filter);
         self.filter_bytes -= filter.map_or(0, |filter| filter.len() as u64);
+        for _ in 0..FREED_MAX {
+            let Some(id) = self.new.pop_front_if(|(table, _)| !self.tables.contains(table)) else { break };
+            self.new_bytes -= self.queued(id).0;
+            self.spots.remove(&id);
+        }
     }
 
     /// Evicts blocks until there is room for `weight` more bytes.

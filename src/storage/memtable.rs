@@ -19,10 +19,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use crate::base::preload::{CACHE_LINE, preload};
 use crate::storage::key::prefix;
 use crate::storage::memtable::arena::{Arena, RecordPlace};
 use crate::storage::memtable::index::HashIndex;
-use crate::storage::preload::{CACHE_LINE, preload};
 use crate::storage::record::{self, Record};
 use crate::storage::table::filter;
 

@@ -39,7 +39,6 @@ mod levels;
 mod limits;
 mod manifest;
 mod memtable;
-mod preload;
 mod reclaim;
 mod record;
 mod recovery;

@@ -78,7 +78,7 @@ fn healed_copies_do_not_change_a_run() {
     assert!(often.heals.effort().0 >= 9 && often.heals.effort().1 > 0, "{:?}", often.heals);
     assert_eq!(never.heals.effort(), (0, 0));
     assert_eq!(often.world.trace_hash(), never.world.trace_hash());
-    assert_eq!(often.state_hash, never.state_hash);
+    assert_eq!(often.state_hash(), never.state_hash());
 }
 
 #[test]

@@ -80,7 +80,7 @@ impl Record {
             verdict: ended.verdict,
             reason: if ended.verdict == Verdict::Pass { String::new() } else { text::verdict(ended) },
             trace_hash: json::hash(world.trace_hash()),
-            state_hash: json::hash(ended.state_hash),
+            state_hash: json::hash(ended.state_hash()),
             events: world.events(),
             sim_ns: world.now().0,
             ops: Ops { ok, rejected, unknown },

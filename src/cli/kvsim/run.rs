@@ -56,11 +56,11 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         terminal::show(&render(&ended, &setting));
     }
     written.and(lines.map_or(Ok(()), Lines::end))?;
-    let record = Record::new(&loaded, &ended);
     if typed.check_determinism && ended.verdict != Verdict::Nondeterminism && !typed.json {
         say!("\ndeterministic: the run and its twin matched after every event");
     }
-    if typed.save && !record.passed() {
+    if typed.save && ended.verdict != Verdict::Pass {
+        let record = Record::new(&loaded, &ended);
         save::save(&loaded, &record).map_or_else(complain, |path| eprintln!("saved {}", path.display()));
     }
     if shrinks && !typed.json {

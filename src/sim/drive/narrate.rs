@@ -84,7 +84,10 @@ mod tests {
         let plain = run(scenario.clone(), 7, false, &mut |_| {});
         let mut lines = Vec::new();
         let told = run_told(scenario, 7, false, &mut |_| {}, &mut |world| lines.extend(next(world)));
-        assert_eq!((plain.world.trace_hash(), plain.state_hash), (told.world.trace_hash(), told.state_hash));
+        assert_eq!(
+            (plain.world.trace_hash(), plain.state_hash()),
+            (told.world.trace_hash(), told.state_hash())
+        );
         assert_eq!(lines.len() as u64, told.world.events());
         for (index, line) in lines.iter().enumerate() {
             assert!(line.starts_with(&format!("#{} ", index + 1)), "{line}");

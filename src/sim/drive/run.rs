@@ -12,6 +12,7 @@ use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
 
+use crate::base::checksum::state_hash;
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::conclude::{Conclusion, Stop, conclude, cut_short, is_undamaged};
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
@@ -39,10 +40,14 @@ pub struct Ended {
     pub checks: Vec<Check>,
     /// The results for the copies healed during the run.
     pub heals: Heals,
-    pub state_hash: u64,
 }
 
 impl Ended {
+    /// Returns the [hash of the final state](Simulation::state_hash).
+    pub fn state_hash(&self) -> u64 {
+        state_hash(&(&self.world, &self.judge))
+    }
+
     /// Returns whether the run ended because a healed copy of its final state failed a check.
     pub fn failed_in_copy(&self) -> bool {
         self.checks.iter().any(|check| check.name == "heal" && !check.ok)
@@ -125,9 +130,8 @@ fn finish(mut driver: Driver<'_>, seed: u64, progress: &mut dyn FnMut(&World)) -
     if matches!(verdict, Verdict::Pass | Verdict::Vacuous) {
         checks.extend(heals.check());
     }
-    let state_hash = simulation.state_hash();
     let Simulation { world, judge } = simulation;
-    Ended { seed, world, judge, verdict, reasons, checks, heals, state_hash }
+    Ended { seed, world, judge, verdict, reasons, checks, heals }
 }
 
 fn message(panic: &(dyn Any + Send)) -> String {

@@ -231,7 +231,7 @@ pub fn render_with(ended: &Ended, setting: &Setting, shrunk: Option<impl Seriali
         reasons: &ended.reasons,
         summary: Summary::of(ended),
         trace_hash: hash(world.trace_hash()),
-        state_hash: hash(ended.state_hash),
+        state_hash: hash(ended.state_hash()),
         events: world.events(),
         messages: world.network().counts().offered,
         sim_ns: world.now().0,

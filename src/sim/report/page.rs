@@ -68,7 +68,7 @@ pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &
         missed => missed.iter().map(|(fact, _)| fact.name()).collect::<Vec<_>>(),
         options => named_options(world),
         trace_hash => json::hash(world.trace_hash()),
-        state_hash => json::hash(ended.state_hash),
+        state_hash => json::hash(ended.state_hash()),
         replay => setting.replay.as_str(),
     };
     fill(context)

@@ -213,7 +213,7 @@ fn checks(ended: &Ended) -> String {
 }
 
 fn hashes(ended: &Ended) -> String {
-    let (trace, state) = (json::hash(ended.world.trace_hash()), json::hash(ended.state_hash));
+    let (trace, state) = (json::hash(ended.world.trace_hash()), json::hash(ended.state_hash()));
     format!("trace {trace}\nstate {state}")
 }
 

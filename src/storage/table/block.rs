@@ -16,9 +16,9 @@ use core::ops::Range;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::Malformed;
+use crate::base::preload::{CACHE_LINE, preload};
 use crate::storage::key;
 use crate::storage::limits::VALUE_MAX;
-use crate::storage::preload::{CACHE_LINE, preload};
 
 /// The maximum distance between two restart points, in entries.
 const RESTART_INTERVAL: u32 = 16;

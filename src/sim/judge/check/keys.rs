@@ -6,6 +6,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::map::Map;
+use crate::base::preload::preload;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
@@ -29,6 +30,16 @@ pub fn by_key<'a>(
     keys.into_iter().collect()
 }
 
+/// Loads the responses of one key's operations into the CPU cache. They are scattered all over a long history.
+pub fn preload_responses(operations: &[&Operation]) {
+    let ends = |bytes: &Bytes| u64::from(bytes.first().unwrap_or(&0) ^ bytes.last().unwrap_or(&0));
+    preload(operations.iter().map(|operation| operation.start.0 ^ u64::from(operation.client)));
+    preload(operations.iter().map(|operation| match &operation.result {
+        End::Found { context, .. } | End::Written { context, .. } => ends(context),
+        _ => 0,
+    }));
+}
+
 /// The information extracted from the responses for one key. The dots and clocks are renumbered so that only known
 /// writes are counted ([`Dense`]).
 #[derive(Debug, Default)]
@@ -48,6 +59,7 @@ pub struct Answers<'a> {
 
 impl<'a> Answers<'a> {
     pub fn of(cluster: ClusterId, operations: &[&'a Operation]) -> Answers<'a> {
+        preload_responses(operations);
         let mut answers = Answers { reads: dense::reads(cluster, operations), ..Answers::default() };
         let alone = alone(operations);
         let deletes = operations.iter().filter(|one| one.kind == Kind::Delete || one.lifetime.is_some());

@@ -18,7 +18,7 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::finding::Check;
-use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::check::keys::{by_key, preload_responses};
 use crate::sim::judge::check::responses::{Response, responses};
 use crate::sim::world::operation::{Class, End, Operation};
 
@@ -136,8 +136,10 @@ impl<'a> Writes<'a> {
 
     /// Returns the key's [`responses`], in history order.
     pub fn responses(&self) -> impl Iterator<Item = (&'a Operation, Option<&Clock>)> {
-        let all =
-            self.responses.get_or_init(|| responses(self.cluster, self.operations.iter().copied()).collect());
+        let all = self.responses.get_or_init(|| {
+            preload_responses(&self.operations);
+            responses(self.cluster, self.operations.iter().copied()).collect()
+        });
         all.iter().map(|(operation, clock)| (*operation, clock.as_deref()))
     }
 

@@ -42,7 +42,12 @@ impl World {
             return;
         }
         let operation = client.begin(plan, index, self.now);
-        Arc::make_mut(&mut self.history).push(operation);
+        let history = Arc::make_mut(&mut self.history);
+        if history.len() == history.capacity() {
+            // A long history is slow to move, whereas unused capacity costs only address space.
+            history.reserve(history.len() * 3);
+        }
+        history.push(operation);
         let ordinal = client.open.as_ref().map_or(0, |open| open.ordinal);
         let impatient = (!mem::replace(&mut client.watched, true)).then_some(self.now + plan.timeout);
         let at = self.now + self.client_latency(number, "request");
