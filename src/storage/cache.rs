@@ -432,6 +432,19 @@ mod tests {
     }
 
     #[test]
+    fn removing_a_table_frees_the_oldest_blocks_up_to_one_of_a_live_table() {
+        let part = Handle { offset: 0, len: 0, checksum: 0 };
+        let mut cache = Cache::new(10_000);
+        (1..3).for_each(|table| cache.keep_footer(table, Footer { version: 2, filter: part, index: part }));
+        let ids = [(1, 0), (1, 1), (2, 0), (1, 2)];
+        ids.into_iter().for_each(|id| cache.insert(id, block(100)));
+        cache.forget_table(1);
+        assert_eq!(ids.map(|id| cache.get(id).is_some()), [false, false, true, true]);
+        cache.forget_table(2);
+        assert_eq!((cache.blocks(), cache.invariants()), (0, Ok(())));
+    }
+
+    #[test]
     fn filters_stay_cached_and_use_at_most_half_of_the_cache() {
         let part = Handle { offset: 0, len: 0, checksum: 0 };
         let mut cache = Cache::new(1000);

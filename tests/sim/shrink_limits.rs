@@ -69,6 +69,34 @@ fn a_plan_for_a_missed_deadline_keeps_the_cause_of_the_fact_and_the_obstacle() {
 }
 
 #[test]
+fn a_wrong_last_read_keeps_the_operations_on_its_key_and_nothing_else() {
+    let scenario = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.last_read = { a = ['1'], b = ['3'] }\n\
+        fault = [{ pause = { at = '100ms', for = '10ms', node = 'n1' } }]\nclients.operations = [\n\
+        { at = '500ms', client = 0, op = 'put', key = 'a', value = '1', node = 'n1' },\n\
+        { at = '550ms', client = 0, op = 'put', key = 'b', value = '3', node = 'n1' },\n\
+        { at = '600ms', client = 0, op = 'put', key = 'a', value = '2', node = 'n1' },\n\
+        { at = '650ms', client = 0, op = 'get', key = 'b', node = 'n1' },\n\
+        { at = '700ms', client = 0, op = 'get', key = 'a', node = 'n1' }]";
+    let (object, text) = shrunk(&Folder::new("last-read"), scenario, "5m");
+    assert_eq!([count(&object["operations"][1]), count(&object["faults"][1])], [3, 0], "{text}");
+    assert!(text.contains("\n# last-read: get a by c0") && !text.contains("\"b\""), "{text}");
+    assert!(object["met"].as_object().is_some_and(|met| met.keys().all(|it| !it.contains("other-values"))));
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn a_plan_for_low_throughput_keeps_a_steady_load_and_the_fault_that_interrupts_it() {
+    let scenario = "cluster.nodes = 1\nrun = { duration = '8s', heal_every = '0s' }\nexpect.throughput = '50%'\n\
+        clients = { count = 4, keys = 5 }\n\
+        fault = [{ pause = { at = '1s', for = '10ms', node = 'n1' } },\n\
+        { pause = { at = '3s', for = '900ms', node = 'n1' } }]";
+    let (object, text) = shrunk(&Folder::new("throughput"), scenario, "5m");
+    assert!(object["check"] == "throughput" && object["generated"] == true, "{object}");
+    assert!(count(&object["faults"][1]) == 1 && text.contains("900ms"), "{text}");
+    assert!(certificate(&object).contains("meets it without fault 1"), "{object}");
+}
+
+#[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn a_failure_that_needs_hundreds_of_operations_keeps_a_lighter_generated_load() {
     let folder = Folder::new("load");

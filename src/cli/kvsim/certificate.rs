@@ -21,6 +21,10 @@ pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, mini
             "this is the original run, because it misses the deadline even without any one of its client groups or \
              faults. A smaller run might miss the deadline merely because it lacks the cause of the expected fact."
         }
+        Ok(false) if shrinker.failure.needs_obstacle() => {
+            "this is the original run, because it violates the limit even without any one of its client groups or \
+             faults. A smaller run might violate the limit merely because its load is uneven."
+        }
         Ok(false) => {
             "this is the original run, because it no longer fails in the same way once it is converted into a plan."
         }
@@ -43,12 +47,16 @@ fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
     let parts = if best.is_generated() { GENERATED } else { LISTED };
     let reach = seen.obstacle.as_ref().map_or(String::new(), |obstacle| {
         format!(
-            " A missed deadline counts as the failure only if the run meets it without one of its client groups or \
-             faults. This run meets it without {obstacle}."
+            " A plan counts only if it meets the limit without one of its client groups or faults. This one meets it \
+             without {obstacle}."
         )
     });
+    let kept = failure.operations.map_or("", |_| {
+        " The expected values depend on every operation on the key, so a plan counts only if all of them keep their \
+         results."
+    });
     format!(
-        "{parts}.{reach} The settings were not minimised. The limit in [expect] was chosen for the whole run, so even \
+        "{parts}.{reach}{kept} The settings were not minimised. The limit in [expect] was chosen for the whole run, so even \
          a correct store may exceed it in this plan."
     )
 }

@@ -23,6 +23,7 @@ use crate::sim::debug::command::Debugger;
 use crate::sim::debug::complete::Vocabulary;
 use crate::sim::debug::session::Session;
 use crate::sim::debug::{Reply, address};
+use crate::sim::report::wrap;
 
 /// The exit code when a scripted command fails.
 const FAILED: u8 = 1;
@@ -100,7 +101,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     flag::register_conditional_default(SIGINT, interrupt.clone())?;
     flag::register(SIGINT, interrupt.clone())?;
     say!("`help` lists all commands. Ctrl-C interrupts a command, and Ctrl-D quits.");
-    terminal::show(&debugger.place().text);
+    show_wrapped(&debugger.place().text);
     loop {
         editor.set_helper(Some(Words(Vocabulary::of(debugger.session.world()))));
         let line = match editor.readline(&format!("#{}> ", debugger.session.events())) {
@@ -111,13 +112,22 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
         };
         editor.add_history_entry(&line)?;
         interrupt.store(false, Ordering::Relaxed);
-        let obey = |command| debugger.obey(command).map(|reply| terminal::show(&reply.text));
+        let obey = |command| debugger.obey(command).map(|reply| show_wrapped(&reply.text));
         if let Err(error) = commands(&line).take_while(|command| !is_quit(command)).try_for_each(obey) {
-            say!("{error}");
+            show_wrapped(&error);
         } else if commands(&line).any(is_quit) {
             return Ok(());
         }
     }
+}
+
+/// Wraps an answer to the terminal. Shell commands stay whole, so that they can be copied.
+fn show_wrapped(text: &str) {
+    let width = terminal::width();
+    let wrapped = |line: &str| {
+        if line.contains("kvsim ") { format!("{line}\n") } else { wrap::lines(&format!("{line}\n"), width) }
+    };
+    terminal::show(&text.lines().map(wrapped).collect::<String>());
 }
 
 /// Provides completion at the prompt.

@@ -90,8 +90,7 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     let loaded = loaded.for_seed(seed)?.into_owned();
     let (ended, setting) = timed(&loaded, seed);
     let is_plan = listing::is_plan(&loaded.scenario);
-    let can_shrink = Failure::all(&ended).first().is_some_and(|(failure, _)| failure.can_be_shrunk());
-    if !can_shrink || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
+    if Failure::all(&ended).is_empty() || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         if let Some(out) = &typed.effort.out {
             eprintln!("kvsim: {} is not written, because this run is not shrunk", out.display());
         }

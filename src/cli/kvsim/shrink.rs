@@ -21,7 +21,8 @@ use super::typed::{Effort, Shrink};
 use super::watchdog::watch;
 use crate::base::sorted::SortedMap;
 use crate::sim::drive::run::{self, Ended};
-use crate::sim::report::{failure, story, wrap};
+use crate::sim::report::failure::{self, Summary};
+use crate::sim::report::{story, wrap};
 use crate::sim::shrink::attempt::{Runner, Seen, Tried};
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
@@ -109,14 +110,6 @@ fn target(loaded: &Loaded, ended: &Ended) -> Result<Failure, String> {
             loaded.argument()
         ));
     };
-    if !failure.can_be_shrunk() {
-        return Err(format!(
-            "kvsim: a `{}` failure cannot be shrunk: with fewer requests, even a correct store would miss this \
-             expectation. Explain the whole run instead:\n\n    {}",
-            failure.check,
-            loaded.replay_line(ended).replacen("kvsim run", "kvsim explain", 1)
-        ));
-    }
     Ok(failure)
 }
 
@@ -201,7 +194,10 @@ fn save(runner: Runner, path: &Path, text: String, [title, certificate]: [&str; 
     if told.len() > TOLD {
         lines.push_str(&format!("  and {} more\n", told.len() - TOLD));
     }
-    lines.push_str(&format!("\n{}", wrap::beside("", certificate, COMMENT_WIDTH)));
+    let seen = Summary::of(&ended).unwrap_or_default().seen;
+    let paragraphs = [wrap::beside("", &seen, COMMENT_WIDTH), wrap::beside("", certificate, COMMENT_WIDTH)];
+    lines.push_str(if told.is_empty() { "" } else { "\n" });
+    lines.push_str(&paragraphs.join("\n"));
     let comment: String = lines.lines().map(|line| format!("{}\n", format!("# {line}").trim_end())).collect();
     let loaded = Loaded { text: format!("{comment}\n{}", loaded.text), ..loaded };
     save::write(path, &loaded, &Record::new(&loaded, &ended))?;

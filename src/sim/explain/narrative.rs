@@ -15,6 +15,9 @@ use crate::node::fact::Fact;
 const SENTENCES_MAX: usize = 12;
 /// The number of faults that take precedence over requests and data.
 const FAULTS_FIRST: usize = 4;
+/// The numbers of gossip frames, and of frames in flight, that keep their importance. More of them tell nothing new.
+const ROUTINE_FIRST: usize = 3;
+const IN_FLIGHT_FIRST: usize = 1;
 /// The facts that change the course of a run even if no data changes.
 const TURNING_POINTS: [Fact; 3] = [Fact::ClusterFounded, Fact::ClusterYielded, Fact::MemberDown];
 
@@ -38,7 +41,8 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     let mut lost = SortedSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
     rows.dedup_by(|(.., row), (.., earlier)| {
-        row.kind == Kind::Frame && !row.carries_data && sentence(diagram, row) == sentence(diagram, earlier)
+        (row.kind == Kind::Job || row.kind == Kind::Frame && !row.carries_data)
+            && sentence(diagram, row) == sentence(diagram, earlier)
     });
     let mut faults: Vec<_> =
         rows.iter_mut().filter(|(weight, _, row)| *weight == 4 && row.changed.is_empty()).collect();
@@ -46,6 +50,16 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
         (diagram.mark(row) == Some(OMITTED), !row.changes.is_empty(), *place)
     });
     faults.into_iter().rev().skip(FAULTS_FIRST).for_each(|(weight, ..)| *weight = 2);
+    let is_routine = |row: &Row| row.is_routine && row.changes.is_empty() && turning_point(row).is_none();
+    let routine = rows.iter_mut().rev().filter(|(.., row)| is_routine(row)).skip(ROUTINE_FIRST);
+    routine.for_each(|(weight, ..)| *weight = 0);
+    let in_flight = rows.iter_mut().filter(|(.., row)| row.is_too_late).skip(IN_FLIGHT_FIRST);
+    in_flight.for_each(|(weight, ..)| *weight = 0);
+    // A value that is lost or comes back means nothing without the write that began its history.
+    let is_write = |row: &Row| row.kind == Kind::Request && row.concerns_key && row.carries_data;
+    let is_needed = |row: &Row| diagram.mark(row) == Some(OMITTED);
+    let origin = rows.iter_mut().find(|(.., row)| is_write(row) && is_needed(row));
+    origin.into_iter().for_each(|(weight, ..)| *weight = 5);
     // A loss begins with the first removal and is complete with the last.
     let mut removals = rows.iter_mut().filter(|(.., row)| row.removes);
     [removals.next(), removals.next_back()].into_iter().flatten().for_each(|(weight, ..)| *weight = 5);
@@ -86,7 +100,11 @@ fn turning_point(row: &Row) -> Option<&'static str> {
 
 fn sentence(diagram: &Diagram, row: &Row) -> String {
     let [from, to] = [row.from, row.to].map(|lane| lane.map(|lane| lane.to_string()).unwrap_or_default());
-    let (what, changes) = (&row.what, row.changes.join(", and "));
+    let convicted: Vec<String> = row.convicted.iter().map(ToString::to_string).collect();
+    let conviction =
+        (!convicted.is_empty()).then(|| format!("{to} considers {} down", convicted.join(" and ")));
+    let changes: Vec<String> = row.changes.iter().cloned().chain(conviction).collect();
+    let (what, changes) = (&row.what, changes.join(", and "));
     let event = match (row.kind, what.strip_prefix("asks ")) {
         _ if row.is_too_late => return format!("A frame from {from} to {to} is still in flight ({what})."),
         (Kind::Request, _) => format!("{from} asks {to} to {what}"),
@@ -149,6 +167,19 @@ mod tests {
         row.facts = ["layout_adopted", "cluster_founded"].into();
         let story = tell(&Diagram::new(&[row], &SortedMap::new(), 200));
         assert!(story[0].text.ends_with("gossip [cluster_founded]."), "{}", story[0].text);
+    }
+
+    #[test]
+    fn the_first_necessary_write_outlasts_later_events_and_gossip_gives_way() {
+        let mut rows: Vec<Row> = (0..40)
+            .map(|event| Row::new(event, Instant(event), Kind::Frame, format!("news {event}")))
+            .collect();
+        rows[1..20].iter_mut().for_each(|row| row.changed = [1].into());
+        rows[20..].iter_mut().for_each(|row| (row.is_routine, row.has_moved) = (true, true));
+        (rows[0].kind, rows[0].carries_data) = (Kind::Request, true);
+        let story = tell(&Diagram::new(&rows, &(0..40).map(|event| (event, '*')).collect(), 200));
+        let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
+        assert_eq!(events, [0].into_iter().chain(12..20).chain(37..40).collect::<Vec<u64>>());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::moves::Moves;
 use super::watched::Watched;
 use super::words;
 use crate::base::bytes::Bytes;
-use crate::base::id::OpId;
+use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
@@ -26,8 +26,8 @@ use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::Action;
-use crate::sim::world::host::Host;
+use crate::sim::world::fault::{Action, Moment};
+use crate::sim::world::host::{Host, host_of};
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
 
@@ -88,6 +88,9 @@ pub struct Row {
     pub changes: Vec<String>,
     /// The facts that nodes reported as a result of this event.
     pub facts: Vec<&'static str>,
+    /// The nodes that the recipient declared down as a result of this event.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub convicted: Vec<Lane>,
     /// Whether the event involves the key.
     pub concerns_key: bool,
     /// Whether the frame was still in flight when the run failed.
@@ -142,6 +145,7 @@ impl Row {
             key: None,
             changes,
             facts,
+            convicted: Vec::new(),
             concerns_key: true,
             is_too_late: false,
             faults,
@@ -182,6 +186,8 @@ pub struct Recorder {
     actions: u64,
     /// Each node's generation, number of durable log entries and floor when it last ran.
     lives: SortedMap<usize, (u32, u64, u32)>,
+    /// The nodes that each host considered down when it last changed its mind.
+    down: SortedMap<usize, SortedSet<NodeId>>,
     moves: Moves,
     awaited: Awaited,
     pub causes: Causes,
@@ -200,6 +206,7 @@ impl Recorder {
         self.note_processes(world);
         self.note_changes(world);
         self.note_facts(world);
+        self.note_convictions(world);
         self.note_actions(world);
         self.causes.note(world);
         let row = self.next(world);
@@ -338,6 +345,20 @@ impl Recorder {
         }
     }
 
+    fn note_convictions(&mut self, world: &World) {
+        for observation in world.observations() {
+            let (Observation::Believes { host } | Observation::Started { host }) = *observation else {
+                continue;
+            };
+            let down: SortedSet<NodeId> = world.hosts()[host].node.iter().flat_map(Inspect::down).collect();
+            let before = self.down.insert(host, down.clone()).unwrap_or_default();
+            if let Some(place) = self.place_of(self.input_of(world.events())) {
+                let convicted = down.difference(&before).filter_map(|node| host_of(*node));
+                self.rows[place].convicted.extend(convicted.map(|host| Lane::Node(host as u32 + 1)));
+            }
+        }
+    }
+
     fn note_actions(&mut self, world: &World) {
         let written = world.hosts().iter().filter_map(|host| Some(host.node.as_ref()?.appended().0));
         let actions = world.network().counts().offered + written.sum::<u64>();
@@ -434,7 +455,9 @@ impl Recorder {
                     [Some(node), None] => Some(Lane::Node(node as u32 + 1)),
                     _ => None,
                 };
-                let what = format!("{}{}{ends}", action.kind(), details(action));
+                let what = format!("{}{}{ends}", story::name(action), details(action));
+                let is_pending = matches!((event, action), (Event::Fault { .. }, Action::Crash { on, .. }) if *on != Moment::Now);
+                let what = if is_pending { what + " becomes imminent" } else { what };
                 let row = Row { to, faults: [*index].into(), ..row(Kind::Fault, what) };
                 if matches!(event, Event::Strike { .. }) {
                     self.replace_attempt(*index, row.event);

@@ -82,7 +82,7 @@ impl Trial {
 
     /// Returns whether a rerun has the failure. A change that only adds another failure has not prevented this one.
     fn fails_alike(&self, ended: &Ended) -> bool {
-        Failure::all(ended).iter().any(|(found, _)| *found == self.failure)
+        Failure::all(ended).iter().any(|(found, _)| found.has_symptom_of(&self.failure))
             && self.misread.as_ref().is_none_or(|misread| misread.recurs_in(&ended.world))
     }
 

@@ -15,7 +15,6 @@ use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
 use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::scenario::verdict::Verdict;
-use crate::sim::shrink::failure::Failure;
 use crate::sim::world::World;
 use crate::sim::world::fault::Action;
 
@@ -93,8 +92,9 @@ impl Summary {
     }
 
     /// Formats the summary, the `story` and the `picture` within `most` lines. To make room, it drops the blank lines,
-    /// then the end of very long parts, then the earliest operations and faults, and then more of each part.
-    fn fitted(&self, story: &str, picture: &str, width: usize, most: usize) -> String {
+    /// then the end of very long parts, then the earliest operations and faults, then more of each part, and at
+    /// last the story and the remaining context.
+    fn fitted(&self, mut story: &str, picture: &str, width: usize, most: usize) -> String {
         let (mut context, mut each, mut gap) = (self.context.clone(), most, "\n");
         loop {
             let mut parts = self.parts(&context, each, width);
@@ -109,6 +109,8 @@ impl Summary {
                 _ if !gap.is_empty() => gap = "",
                 Some(index) if each <= 2 => drop(context.remove(index)),
                 _ if each > 1 => each -= 1,
+                _ if !story.is_empty() => story = "",
+                _ if !context.is_empty() => drop(context.remove(0)),
                 _ => return text,
             }
         }
@@ -208,9 +210,7 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     if let Some(Moment { address, .. }) = Moment::of(ended) {
         commands.push((with("kvsim explain"), "shows the cause"));
         commands.push((format!("{} --at {address}", with("kvsim debug")), "opens a debugger"));
-        if Failure::all(ended).first().is_none_or(|(failure, _)| failure.can_be_shrunk()) {
-            commands.push((with("kvsim shrink"), "finds a minimal failing run"));
-        }
+        commands.push((with("kvsim shrink"), "finds a minimal failing run"));
     }
     commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
     commands

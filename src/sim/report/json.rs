@@ -7,7 +7,7 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::Setting;
-use super::failure::Summary;
+use super::failure::{self, Summary};
 use super::partition::Partition;
 use super::stats::{self, Classes};
 use crate::base::sorted::SortedMap;
@@ -15,8 +15,15 @@ use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{self, Finding};
 use crate::sim::judge::history;
 use crate::sim::report::percentiles;
+use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::operation::Kind;
+
+#[derive(Serialize)]
+struct Next {
+    command: String,
+    purpose: &'static str,
+}
 
 #[derive(Serialize)]
 struct Object<'a, S> {
@@ -26,6 +33,9 @@ struct Object<'a, S> {
     reasons: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     summary: Option<Summary>,
+    /// The commands that help to investigate a failure.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    next: Vec<Next>,
     trace_hash: String,
     state_hash: String,
     events: u64,
@@ -199,6 +209,12 @@ pub fn hash(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
+fn next(ended: &Ended, setting: &Setting) -> Vec<Next> {
+    let commands =
+        failure::suggestions(ended, setting).into_iter().filter(|_| ended.verdict != Verdict::Pass);
+    commands.map(|(command, purpose)| Next { command, purpose }).collect()
+}
+
 fn aimed(world: &World) -> Vec<Aimed> {
     let faults = world.faults().iter().zip(world.effects());
     let aimed = faults.filter_map(|(fault, effect)| {
@@ -230,6 +246,7 @@ pub fn render_with(ended: &Ended, setting: &Setting, shrunk: Option<impl Seriali
         verdict: ended.verdict.name(),
         reasons: &ended.reasons,
         summary: Summary::of(ended),
+        next: next(ended, setting),
         trace_hash: hash(world.trace_hash()),
         state_hash: hash(ended.state_hash()),
         events: world.events(),

@@ -18,7 +18,7 @@ const SHOWN: usize = 24;
 /// The start time and description of an operation or a fault.
 pub type Line = (Instant, String);
 
-/// Describes all operations, plus the faults that took effect, in order of start time.
+/// Describes all operations, plus the faults that began, in order of start time.
 pub fn all(world: &World) -> Vec<Line> {
     let operations = world.history().iter().map(|operation| (operation.start, told(operation)));
     let mut lines: Vec<Line> = faults(world).chain(deaths(world)).chain(operations).collect();
@@ -26,9 +26,9 @@ pub fn all(world: &World) -> Vec<Line> {
     lines
 }
 
-/// Describes the faults that took effect.
+/// Describes the faults that began. Even one without a direct effect may matter, such as an order that is still due.
 fn faults(world: &World) -> impl Iterator<Item = Line> {
-    let faults = world.faults().iter().zip(world.effects()).filter(|(_, effect)| effect.effective);
+    let faults = world.faults().iter().zip(world.effects()).filter(|(_, effect)| !effect.refused);
     faults.filter_map(|(fault, effect)| Some((effect.began?, of_fault(fault, effect))))
 }
 
@@ -50,7 +50,13 @@ pub fn of_fault(fault: &Fault, effect: &Effect) -> String {
         (Some(began), Some(ended)) if ended > began => format!(" for {}", ended.since(began)),
         _ => String::new(),
     };
-    format!("fault: {} {}{}{lasts}", fault.action.kind(), fault.action.whom(), extent(&fault.action))
+    format!("fault: {} {}{}{lasts}", name(&fault.action), fault.action.whom(), extent(&fault.action))
+}
+
+/// Names the kind of a fault. A word such as `error` or `full` does not say by itself that it refers to a disk.
+pub fn name(action: &Action) -> String {
+    let part = if matches!(action, Action::Disk { .. } | Action::Damage { .. }) { "disk " } else { "" };
+    format!("{part}{}", action.kind())
 }
 
 /// Describes how wrong a clock is, in parentheses after a space. Returns nothing for other faults.

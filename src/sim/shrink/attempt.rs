@@ -43,7 +43,7 @@ pub struct Seen {
     pub is_in_copy: bool,
     /// The client and start time of each operation that did not succeed.
     pub failed: Vec<(u32, Instant)>,
-    /// For a plan that misses a deadline: the name of a client group or a fault without which the plan passes.
+    /// If the failure [needs one](Failure::needs_obstacle): the name of a client group or a fault without which the plan passes.
     pub obstacle: Option<String>,
 }
 
@@ -110,8 +110,8 @@ fn cost(ended: &Ended) -> u64 {
     EVENTS_OF_START + ended.world.events() + ended.heals.effort().1
 }
 
-/// Returns the name of a client group or a fault without which the plan passes. Such an obstacle shows that a missed
-/// deadline is still within reach. Adds the cost of the runs to `events`.
+/// Returns the name of a client group or a fault without which the plan passes. Such an obstacle shows that the limit
+/// is still within reach. Adds the cost of the runs to `events`.
 fn obstacle(runner: Runner, plan: &Plan, events: &mut u64) -> Option<String> {
     // The run without the largest group is the cheapest, and the most likely to pass.
     let mut groups: Vec<_> = plan.groups().map(<[_]>::len).enumerate().collect();
@@ -187,11 +187,11 @@ pub fn attempt(
             listed => listed,
         };
         let found = Plan { timing, seed, ..plan.clone() };
-        if failure.is_missed_deadline() {
+        if failure.needs_obstacle() {
             let mut events = cost(&ended);
             seen.obstacle = obstacle(runner, &found, &mut events);
             if seen.obstacle.is_none() {
-                // The plan probably lacks the cause of the expected fact, and no other timing would bring it back.
+                // The plan probably lacks something that the limit presumes, and no other timing would bring it back.
                 tried.misses.push(Miss { identity, events, failure: None });
                 break;
             }

@@ -27,9 +27,17 @@ pub fn restate(table: &mut Table, ended: &Ended, check: &str) {
             table.remove("slowdown");
             ("latency_during_change", limit)
         }),
+        "last-read" => misread(table, ended).map(|expected| ("last_read", expected)),
         _ => None,
     };
     table.extend(restated.map(|(key, limit)| (key.into(), limit)));
+}
+
+/// Keeps only the expectation for the first key with a wrong last read, so that the operations on other keys can go.
+fn misread(table: &Table, ended: &Ended) -> Option<Value> {
+    let check = ended.checks.iter().find(|check| check.name == "last-read")?;
+    let key = str::from_utf8(check.findings.first()?.key.as_deref()?).ok()?;
+    Some(under(key, table.get("last_read")?.get(key)?.clone()))
 }
 
 fn latency(ended: &Ended) -> Option<Value> {

@@ -5,6 +5,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::checksum::state_hash;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Finding, NOT_MEASURED};
 use crate::sim::judge::figures::Figures;
@@ -14,11 +15,12 @@ use crate::sim::world::fault::spans;
 use crate::sim::world::operation::End;
 
 /// The limits that an `[expect]` table may contain, each with the check that enforces it.
-pub const LIMITS: [(&str, &str); 18] = [
+pub const LIMITS: [(&str, &str); 19] = [
     ("availability", "availability"),
     ("failures", "availability"),
     ("served", "served"),
     ("sloppy_sequence", "sloppy-sequence"),
+    ("last_read", "last-read"),
     ("throughput", "throughput"),
     ("latency", "latency"),
     ("staleness", "staleness"),
@@ -45,29 +47,40 @@ pub struct Failure {
     /// Whether a client read the inconsistent key and only read repair could have fixed that key. Without the read, the
     /// replicas would differ even in a correct store.
     pub despite_read: bool,
+    /// For a wrong last read, a hash of the key's operations and their results. The expected values depend on all of
+    /// them, so even a correct store would fail the check in a run without one of them.
+    pub operations: Option<u64>,
 }
 
 impl Failure {
+    pub fn new(verdict: Verdict, check: &str, kind: &str) -> Failure {
+        Failure { verdict, check: check.into(), kind: kind.into(), despite_read: false, operations: None }
+    }
+
+    /// Returns whether the two failures differ at most in the operations that led to them.
+    pub fn has_symptom_of(&self, other: &Failure) -> bool {
+        *other == Failure { operations: other.operations, ..self.clone() }
+    }
+
     /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
         LIMITS.iter().any(|(_, check)| *check == self.check)
     }
 
-    /// Returns whether the failure keeps its meaning in a smaller run. The throughput of a few clients varies widely
-    /// even in a correct store, and an expected value depends on every write.
-    pub fn can_be_shrunk(&self) -> bool {
-        !["throughput", "last-read"].contains(&self.check.as_str())
-    }
-
     /// Returns whether the failure keeps its meaning only under a steady load. A transfer runs at full speed while
-    /// no clients are active, so it delays isolated operations even in a correct store.
+    /// no clients are active, so it delays isolated operations even in a correct store. Throughput is compared from
+    /// second to second.
     pub fn needs_steady_load(&self) -> bool {
-        self.check == "slowdown"
+        ["slowdown", "throughput"].contains(&self.check.as_str())
     }
 
-    /// Returns whether the failure is a missed deadline. Any run misses a deadline once the cause of the expected
-    /// fact is removed, so a plan must also show that the deadline is within reach.
+    /// Returns whether a plan must also pass without one of its client groups or faults. Any run misses a deadline once
+    /// the cause of the expected fact is removed, and any run loses throughput once its clients pause.
+    pub fn needs_obstacle(&self) -> bool {
+        self.is_missed_deadline() || self.check == "throughput"
+    }
+
     pub fn is_missed_deadline(&self) -> bool {
         self.check == "deadline"
     }
@@ -95,7 +108,9 @@ impl Failure {
                 let despite_read = key.is_some_and(|key| awaits_read_repair(&ended.world, key));
                 let is_queued = check == "latency" && finding.kind != NOT_MEASURED && is_queued(&ended.world);
                 let kind = if is_queued { "queued-in-client" } else { finding.kind };
-                let failure = Failure { verdict, check: check.into(), kind: kind.into(), despite_read };
+                let misread = finding.key.as_ref().filter(|_| check == "last-read");
+                let operations = misread.map(|key| hash_of_operations(&ended.world, key));
+                let failure = Failure { despite_read, operations, ..Failure::new(verdict, check, kind) };
                 if !all.iter().any(|(known, _)| *known == failure) {
                     all.push((failure, Some(finding.clone())));
                 }
@@ -104,11 +119,20 @@ impl Failure {
         if ended.checks.is_empty() {
             let reason = ended.reasons.first().map_or("", |reason| reason.as_str());
             let message = reason.split_once(": ").map_or(reason, |(_, message)| message);
-            let kind = message.chars().filter(|letter| !letter.is_ascii_digit()).collect();
-            all.push((Failure { verdict, check: "panic".into(), kind, despite_read: false }, None));
+            let kind: String = message.chars().filter(|letter| !letter.is_ascii_digit()).collect();
+            all.push((Failure::new(verdict, "panic", &kind), None));
         }
         all
     }
+}
+
+/// Hashes the requests for a key, whether each one succeeded, and the values that the reads returned.
+fn hash_of_operations(world: &World, key: &Bytes) -> u64 {
+    let operations = world.history().iter().filter(|one| one.key == *key).map(|one| {
+        let found = if let End::Found { values, .. } = &one.result { Some(values) } else { None };
+        (one.kind, &one.value, one.class(), found)
+    });
+    state_hash(&operations.collect::<Vec<_>>())
 }
 
 /// Returns whether the latencies would be within their limits if no operation had waited for its client. In a plan,
@@ -139,7 +163,7 @@ fn awaits_read_repair(world: &World, key: &Bytes) -> bool {
 /// Formats a failure as, for example, `safety, recency: stale-read`.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failure { verdict, check, kind, despite_read } = self;
+        let Failure { verdict, check, kind, despite_read, .. } = self;
         write!(f, "{verdict}, {check}: {kind}{}", if *despite_read { " after a read" } else { "" })
     }
 }

@@ -123,12 +123,7 @@ mod tests {
             "cluster.nodes = 1\nrun.duration = '1s'\nclients.operations = []\n[expect]\nidle = true\n{expect}"
         );
         let scenario = Arc::new(Scenario::read(&text, "idle").expect("a scenario"));
-        let failure = Failure {
-            verdict: Verdict::Safety,
-            check: check.into(),
-            kind: "missed".into(),
-            despite_read: false,
-        };
+        let failure = Failure::new(Verdict::Safety, check, "missed");
         [Haste::None, Haste::Misses, Haste::All].map(|haste| {
             let mut lookout = Lookout::new(&failure, haste);
             let ended =

@@ -145,8 +145,7 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
         run.retain(|key, _| key != "epilogue" || ["epilogue", "panic"].contains(&failure.check.as_str()));
     }
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
-    // An expected value depends on every write and on the last read, so it would keep the search from removing them.
-    expect.retain(|key, _| !DEMONSTRATIONS.contains(&key) && key != "last_read");
+    expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
     expect.retain(|key, _| LIMITS.iter().all(|&(limit, check)| limit != key || check == failure.check));
     expect.retain(|key, _| !["cleanup", "endurance"].contains(&key) || key == failure.check);
     if let Some(holds) = expect.get_mut("holds").and_then(Value::as_array_mut) {
@@ -226,7 +225,7 @@ mod tests {
     use crate::sim::shrink::plan::Part;
 
     fn failure() -> Failure {
-        Failure { verdict: Verdict::Safety, check: "none".into(), kind: "none".into(), despite_read: false }
+        Failure::new(Verdict::Safety, "none", "none")
     }
 
     #[test]

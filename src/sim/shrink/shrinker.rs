@@ -128,8 +128,8 @@ impl<'a> Shrinker<'a> {
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
         };
-        // If nothing brings a deadline within reach of the whole run, the search ends at once.
-        if self.failure.is_missed_deadline() {
+        // If nothing brings the limit within reach of the whole run, the search ends at once.
+        if self.failure.needs_obstacle() {
             return Ok(self.adopt(2, 0, &whole)?.is_some());
         }
         let focus = Focus::new(listed, &self.seen, &self.failure);
@@ -300,7 +300,9 @@ impl<'a> Shrinker<'a> {
             for Miss { identity, events, failure } in misses {
                 self.missed.insert(identity, events);
                 self.events += events;
-                failure.into_iter().for_each(|other| *self.met.entry(other).or_default() += 1);
+                if let Some(other) = failure.filter(|other| !other.has_symptom_of(&self.failure)) {
+                    *self.met.entry(Failure { operations: None, ..other }).or_default() += 1;
+                }
             }
             if let Some(found) = found {
                 ((self.best, self.seen), adopted) = (found, Some(number));
@@ -470,8 +472,7 @@ mod tests {
             let miss = Miss { identity: 0, events: EVENTS_TO_FIND / 10, failure: None };
             Some(Vec::from([Tried { misses: [miss].into(), found: None }]))
         };
-        let (check, kind) = ("durable".into(), "dropped".into());
-        let failure = Failure { verdict: Verdict::Safety, check, kind, despite_read: false };
+        let failure = Failure::new(Verdict::Safety, "durable", "dropped");
         let seen = Seen {
             finding: None,
             end: Instant(1),

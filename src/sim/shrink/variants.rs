@@ -177,7 +177,7 @@ mod tests {
         let text = "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 4\nkeys = 50\n";
         let scenario = Scenario::read(text, "calm").expect("a scenario");
         let ended = run::run(Arc::new(scenario.clone()), 1, false, &mut |_| {});
-        let failure = Failure { verdict, check: "any".into(), kind: "any".into(), despite_read: false };
+        let failure = Failure::new(verdict, "any", "any");
         let plan = listing::of(&scenario, text, &ended, &failure);
         let seen = Seen {
             events: 0,
