@@ -88,11 +88,11 @@ fn a_wrong_last_read_keeps_the_operations_on_its_key_and_nothing_else() {
 fn a_plan_for_low_throughput_keeps_a_steady_load_and_the_fault_that_interrupts_it() {
     let scenario = "cluster.nodes = 1\nrun = { duration = '8s', heal_every = '0s' }\nexpect.throughput = '50%'\n\
         clients = { count = 4, keys = 5 }\n\
-        fault = [{ pause = { at = '1s', for = '10ms', node = 'n1' } },\n\
-        { pause = { at = '3s', for = '900ms', node = 'n1' } }]";
+        fault = [{ pause = { at = '1s', for = '50ms', node = 'n1' } },\n\
+        { pause = { at = '3s', for = '1500ms', node = 'n1' } }]";
     let (object, text) = shrunk(&Folder::new("throughput"), scenario, "5m");
     assert!(object["check"] == "throughput" && object["generated"] == true, "{object}");
-    assert!(count(&object["faults"][1]) == 1 && text.contains("900ms"), "{text}");
+    assert!(count(&object["faults"][1]) == 1 && text.contains("1500ms"), "{text}");
     assert!(certificate(&object).contains("meets it without fault 1"), "{object}");
 }
 

@@ -270,7 +270,9 @@ fn promise(check: &str) -> String {
 fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let line = |index: usize| (world.history()[index].start, story::numbered(world, index));
     let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();
-    let from = operations.iter().map(|(start, _)| *start).min().or(finding.at).unwrap_or_default();
+    let first = operations.iter().map(|(start, _)| *start).min().or(finding.at);
+    // If the operations are merely the last ones of the run, the cause may well have ended before them.
+    let from = first.filter(|_| finding.key.is_some() || !finding.operations.is_empty()).unwrap_or_default();
     let to = seen_at(finding).unwrap_or(world.now());
     let mut lines = faults(world, from, to);
     lines.extend(operations.into_iter().chain(story::deaths(world)));
