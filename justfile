@@ -43,6 +43,10 @@ baseline-worlds:
     cargo run --release -- swarm --seeds 0..200 \
         --coverage sim-results/coverage.json --compare sim-results/behaviour.json
 
+# Build target/tuned/kvsim, a faster simulator for long searches (needs `llvm-profdata`).
+tuned:
+    benches/tuned
+
 # Run new variations of all scenarios and regressions, and save any failures.
 vary time="10m":
     .ci/nightly vary {{time}}
