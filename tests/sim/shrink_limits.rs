@@ -70,7 +70,7 @@ fn a_plan_for_a_missed_deadline_keeps_the_cause_of_the_fact_and_the_obstacle() {
 
 #[test]
 fn a_wrong_last_read_keeps_the_operations_on_its_key_and_nothing_else() {
-    let scenario = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.last_read = { a = ['1'], b = ['3'] }\n\
+    let scenario = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.last_read = { A = [], a = ['1'], b = ['3'] }\n\
         fault = [{ pause = { at = '100ms', for = '10ms', node = 'n1' } }]\nclients.operations = [\n\
         { at = '500ms', client = 0, op = 'put', key = 'a', value = '1', node = 'n1' },\n\
         { at = '550ms', client = 0, op = 'put', key = 'b', value = '3', node = 'n1' },\n\
@@ -81,6 +81,9 @@ fn a_wrong_last_read_keeps_the_operations_on_its_key_and_nothing_else() {
     assert_eq!([count(&object["operations"][1]), count(&object["faults"][1])], [3, 0], "{text}");
     assert!(text.contains("\n# last-read: get a by c0") && !text.contains("\"b\""), "{text}");
     assert!(object["met"].as_object().is_some_and(|met| met.keys().all(|it| !it.contains("other-values"))));
+    let siblings = scenario.replace("a = ['1']", "a = ['1', '2']").replace("'100ms'", "'595ms'");
+    let (object, text) = shrunk(&Folder::new("last-read-siblings"), &siblings, "5m");
+    assert_eq!([count(&object["operations"][1]), count(&object["faults"][1])], [3, 1], "{text}");
 }
 
 #[test]
@@ -92,7 +95,10 @@ fn a_plan_for_low_throughput_keeps_a_steady_load_and_the_fault_that_interrupts_i
         { pause = { at = '3s', for = '1500ms', node = 'n1' } }]";
     let (object, text) = shrunk(&Folder::new("throughput"), scenario, "5m");
     assert!(object["check"] == "throughput" && object["generated"] == true, "{object}");
-    assert!(count(&object["faults"][1]) == 1 && text.contains("1500ms"), "{text}");
+    assert!(
+        count(&object["faults"][1]) == 1 && text.contains("1500ms") && text.contains("count = 4"),
+        "{text}"
+    );
     assert!(certificate(&object).contains("meets it without fault 1"), "{object}");
 }
 

@@ -11,6 +11,8 @@ const LISTED: &str =
 const GENERATED: &str = "1-minimal as a load: the failure disappears if any single fault, client group or listed \
     operation is removed, or if a generated group loses about a quarter of its clients or of its time. Generated \
     operations were not removed individually";
+const WHOLE_LOAD: &str = "1-minimal under the original load: the failure disappears if any single fault or listed \
+    operation is removed";
 
 /// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished.
 pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, minimal: bool) -> String {
@@ -22,8 +24,8 @@ pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, mini
              faults. A smaller run might miss the deadline merely because it lacks the cause of the expected fact."
         }
         Ok(false) if shrinker.failure.needs_obstacle() => {
-            "this is the original run, because it violates the limit even without any one of its client groups or \
-             faults. A smaller run might violate the limit merely because its load is uneven."
+            "this is the original run. Once it is converted into a plan, it either no longer fails in the same way, \
+             or fails even without any one of its faults."
         }
         Ok(false) => {
             "this is the original run, because it no longer fails in the same way once it is converted into a plan."
@@ -44,7 +46,8 @@ fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
             REMOVABLE.join("], [")
         );
     }
-    let parts = if best.is_generated() { GENERATED } else { LISTED };
+    let generated = if failure.needs_whole_load() { WHOLE_LOAD } else { GENERATED };
+    let parts = if best.is_generated() { generated } else { LISTED };
     let reach = seen.obstacle.as_ref().map_or(String::new(), |obstacle| {
         format!(
             " A plan counts only if it meets the limit without one of its client groups or faults. This one meets it \
@@ -56,7 +59,7 @@ fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
          results."
     });
     format!(
-        "{parts}.{reach}{kept} The settings were not minimised. The limit in [expect] was chosen for the whole run, so even \
-         a correct store may exceed it in this plan."
+        "{parts}.{reach}{kept} The settings were not minimised. The limit in [expect] was chosen for the whole run, \
+         so even a correct store may exceed it in this plan."
     )
 }

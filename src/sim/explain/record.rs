@@ -456,7 +456,8 @@ impl Recorder {
                     _ => None,
                 };
                 let what = format!("{}{}{ends}", story::name(action), details(action));
-                let is_pending = matches!((event, action), (Event::Fault { .. }, Action::Crash { on, .. }) if *on != Moment::Now);
+                let waits = matches!(action, Action::Crash { on, .. } if *on != Moment::Now);
+                let is_pending = waits && matches!(event, Event::Fault { .. });
                 let what = if is_pending { what + " becomes imminent" } else { what };
                 let row = Row { to, faults: [*index].into(), ..row(Kind::Fault, what) };
                 if matches!(event, Event::Strike { .. }) {

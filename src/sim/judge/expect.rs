@@ -33,9 +33,10 @@ fn nanos(nanos: u64) -> String {
 
 fn last_read(expect: &Expect, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
+    let mut unread = Vec::new();
     for (key, wanted) in &expect.last_read {
         let Some(read) = history.iter().rfind(|one| !one.is_write() && *one.key == *key.as_bytes()) else {
-            findings.add(|| Finding::new(NOT_MEASURED, format!("no client read {key}")));
+            unread.push(key);
             continue;
         };
         let wanted_bytes: SortedSet<&[u8]> = wanted.iter().map(String::as_bytes).collect();
@@ -47,6 +48,10 @@ fn last_read(expect: &Expect, history: &[Operation]) -> Check {
             let text = format!("{read} did not return {wanted:?}: {}", story::result(&read.result));
             findings.add(|| Finding::new("other-values", text).by(read));
         }
+    }
+    // A wrong read comes first, because reports and searches follow the first finding.
+    for key in unread {
+        findings.add(|| Finding::new(NOT_MEASURED, format!("no client read {key}")));
     }
     findings.conclude("last-read", format!("{} keys, each with the expected values", expect.last_read.len()))
 }

@@ -92,8 +92,8 @@ impl Summary {
     }
 
     /// Formats the summary, the `story` and the `picture` within `most` lines. To make room, it drops the blank lines,
-    /// then the end of very long parts, then the earliest operations and faults, then more of each part, and at
-    /// last the story and the remaining context.
+    /// then the end of very long parts, then the earliest operations and faults, then more of each part, and
+    /// finally the story and the remaining context.
     fn fitted(&self, mut story: &str, picture: &str, width: usize, most: usize) -> String {
         let (mut context, mut each, mut gap) = (self.context.clone(), most, "\n");
         loop {

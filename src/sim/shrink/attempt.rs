@@ -43,7 +43,8 @@ pub struct Seen {
     pub is_in_copy: bool,
     /// The client and start time of each operation that did not succeed.
     pub failed: Vec<(u32, Instant)>,
-    /// If the failure [needs one](Failure::needs_obstacle): the name of a client group or a fault without which the plan passes.
+    /// If the failure [needs one](Failure::needs_obstacle): the name of a client group or a fault without which the
+    /// plan passes.
     pub obstacle: Option<String>,
 }
 
@@ -112,11 +113,11 @@ fn cost(ended: &Ended) -> u64 {
 
 /// Returns the name of a client group or a fault without which the plan passes. Such an obstacle shows that the limit
 /// is still within reach. Adds the cost of the runs to `events`.
-fn obstacle(runner: Runner, plan: &Plan, events: &mut u64) -> Option<String> {
+fn obstacle(runner: Runner, plan: &Plan, failure: &Failure, events: &mut u64) -> Option<String> {
     // The run without the largest group is the cheapest, and the most likely to pass.
     let mut groups: Vec<_> = plan.groups().map(<[_]>::len).enumerate().collect();
     groups.order_by_key(|&(index, operations)| (Reverse(operations), index));
-    let groups = groups.into_iter().filter_map(|(index, _)| {
+    let groups = groups.into_iter().filter(|_| !failure.needs_whole_load()).filter_map(|(index, _)| {
         Some((format!("client group {}", index + 1), load::without_group(plan, index)?))
     });
     let faults = (0..plan.faults().len())
@@ -189,9 +190,9 @@ pub fn attempt(
         let found = Plan { timing, seed, ..plan.clone() };
         if failure.needs_obstacle() {
             let mut events = cost(&ended);
-            seen.obstacle = obstacle(runner, &found, &mut events);
+            seen.obstacle = obstacle(runner, &found, failure, &mut events);
             if seen.obstacle.is_none() {
-                // The plan probably lacks something that the limit presumes, and no other timing would bring it back.
+                // The plan probably lacks something that the limit assumes, and no other timing would bring it back.
                 tried.misses.push(Miss { identity, events, failure: None });
                 break;
             }

@@ -69,16 +69,21 @@ impl Failure {
     }
 
     /// Returns whether the failure keeps its meaning only under a steady load. A transfer runs at full speed while
-    /// no clients are active, so it delays isolated operations even in a correct store. Throughput is compared from
-    /// second to second.
+    /// no clients are active, so it delays isolated operations even in a correct store.
     pub fn needs_steady_load(&self) -> bool {
-        ["slowdown", "throughput"].contains(&self.check.as_str())
+        self.check == "slowdown" || self.needs_whole_load()
+    }
+
+    /// Returns whether the generated load must stay as it is. Even a correct store loses throughput if a group stops
+    /// early, or if a fault stalls the only remaining client.
+    pub fn needs_whole_load(&self) -> bool {
+        self.check == "throughput"
     }
 
     /// Returns whether a plan must also pass without one of its client groups or faults. Any run misses a deadline once
     /// the cause of the expected fact is removed, and any run loses throughput once its clients pause.
     pub fn needs_obstacle(&self) -> bool {
-        self.is_missed_deadline() || self.check == "throughput"
+        self.is_missed_deadline() || self.needs_whole_load()
     }
 
     pub fn is_missed_deadline(&self) -> bool {
@@ -126,13 +131,17 @@ impl Failure {
     }
 }
 
-/// Hashes the requests for a key, whether each one succeeded, and the values that the reads returned.
+/// Hashes the requests for a key, whether each one succeeded, and the values that the reads returned. Siblings
+/// may be expected only because a fault has kept two writes apart, so the number of faults then counts too.
 fn hash_of_operations(world: &World, key: &Bytes) -> u64 {
     let operations = world.history().iter().filter(|one| one.key == *key).map(|one| {
         let found = if let End::Found { values, .. } = &one.result { Some(values) } else { None };
         (one.kind, &one.value, one.class(), found)
     });
-    state_hash(&operations.collect::<Vec<_>>())
+    let mut expected = world.scenario().expect.last_read.iter();
+    let expects_siblings = expected.any(|(name, values)| *name.as_bytes() == **key && values.len() > 1);
+    let faults = expects_siblings.then(|| world.effects().iter().filter(|effect| effect.effective).count());
+    state_hash(&(operations.collect::<Vec<_>>(), faults))
 }
 
 /// Returns whether the latencies would be within their limits if no operation had waited for its client. In a plan,

@@ -243,7 +243,7 @@ impl<'a> Shrinker<'a> {
     /// Lightens the generated load until every further cut loses the failure.
     fn lighten(&mut self) -> Progress<()> {
         let mut first = 0;
-        while self.best.is_generated() {
+        while self.best.is_generated() && !self.failure.needs_whole_load() {
             let (best, count) = (self.best.clone(), load::cuts(&self.best));
             // A cut that has just worked is likely to work again, and the cuts before it are not.
             let cut = |number: usize| load::lighter(&best, (first + number) % count);

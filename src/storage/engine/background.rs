@@ -38,9 +38,7 @@ impl Engine {
         let is_deleted = disk.has_lost(self.wal.active());
         if is_deleted {
             self.log_age = LOG_AGE_MAX;
-            if let ManifestScrub::Aged(_) = self.manifest_scrub {
-                self.manifest_scrub = ManifestScrub::Damaged;
-            }
+            self.manifest_scrub = ManifestScrub::Damaged;
             self.scrub_all();
         }
         is_deleted
