@@ -13,6 +13,7 @@ const GENERATED: &str = "1-minimal as a load: the failure disappears if any sing
     operations were not removed individually";
 const WHOLE_LOAD: &str = "1-minimal under the original load: the failure disappears if any single fault or listed \
     operation is removed";
+const CAVEAT: &str = " The limit in [expect] was chosen for the whole run, so even a correct store may exceed it in this plan.";
 
 /// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished.
 pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, minimal: bool) -> String {
@@ -38,8 +39,9 @@ pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, mini
     format!("Not 1-minimal: {reason}")
 }
 
-fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
-    if !failure.is_over_limit() {
+fn claim(shrinker: &Shrinker) -> String {
+    let Shrinker { failure, best, seen, .. } = shrinker;
+    if !shrinker.keeps_settings() {
         return format!(
             "{LISTED}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
              not minimised.",
@@ -58,8 +60,6 @@ fn claim(Shrinker { failure, best, seen, .. }: &Shrinker) -> String {
         " The expected values depend on every operation on the key, so a plan counts only if all of them keep their \
          results."
     });
-    format!(
-        "{parts}.{reach}{kept} The settings were not minimised. The limit in [expect] was chosen for the whole run, \
-         so even a correct store may exceed it in this plan."
-    )
+    let caveat = if failure.is_over_limit() { CAVEAT } else { "" };
+    format!("{parts}.{reach}{kept} The settings were not minimised.{caveat}")
 }

@@ -140,9 +140,9 @@ fn search_with(
     let mut shrinker = Shrinker::new((failure, seen), runner, &search, &tell);
     let (listed, begun, minimal) = quietly(|| {
         let listed = listing::of(&loaded.scenario, &loaded.text, ended, &shrinker.failure);
-        let is_limit = shrinker.failure.is_over_limit();
+        let may_need_load = !shrinker.failure.survives_any_timing();
         let generated =
-            is_limit.then(|| listing::generated(&loaded.scenario, &loaded.text, &listed)).flatten();
+            may_need_load.then(|| listing::generated(&loaded.scenario, &loaded.text, &listed)).flatten();
         let begun = shrinker.begin(&listed, generated.as_ref());
         let minimal = matches!(begun, Ok(true)) && shrinker.shrink(generated.as_ref()).is_ok();
         (listed, begun, minimal)

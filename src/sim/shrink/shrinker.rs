@@ -7,8 +7,8 @@
 //! Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal: removing any single part makes the
 //! failure disappear.
 //!
-//! If a violated limit needs too many operations to remove them one by one, the search continues with the client groups
-//! that generated them, and lightens their [`load`].
+//! If a violated limit or a liveness failure needs too many operations to remove them one by one, the search continues
+//! with the client groups that generated them, and lightens their [`load`].
 //!
 //! The shrinker neither spawns threads nor reads a clock. The caller runs the attempts ([`Search`]).
 
@@ -46,7 +46,7 @@ const BATCH: usize = 128;
 /// Proposals with more operations than this are slow to run, so they are tried only after the random variants.
 const SMALL: usize = 64;
 /// Above this number of operations, shrinking piece by piece is so slow that the search first retries the variants
-/// or, for a violated limit, returns to generated operations.
+/// and then returns to generated operations, unless a safety promise is broken.
 const LARGE: usize = 256;
 /// If the timing choices are split into this many chunks and none can be removed, the failure depends on most of the
 /// timing.
@@ -213,7 +213,7 @@ impl<'a> Shrinker<'a> {
             for parts in [Plan::choice_parts, Plan::fault_parts, Plan::operation_parts] {
                 self.remove(parts)?;
             }
-            if !self.failure.is_over_limit() {
+            if !self.keeps_settings() {
                 self.remove(Plan::setting_parts)?;
             }
             if self.best == before {
@@ -222,10 +222,15 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Returns whether the failure is a violated limit that still needs many listed operations after the removal of
-    /// large chunks.
+    /// Returns whether the cluster, the settings and the start times must stay as they are. A limit applies only to
+    /// them, and a generated load depends on them.
+    pub fn keeps_settings(&self) -> bool {
+        self.failure.is_over_limit() || self.best.is_generated()
+    }
+
+    /// Returns whether the failure still needs many listed operations after the removal of large chunks.
     fn needs_load(&mut self) -> Progress<bool> {
-        if !self.failure.is_over_limit() || self.best.is_generated() || self.best.operations() <= LARGE {
+        if self.best.is_generated() || self.best.operations() <= LARGE {
             return Ok(false);
         }
         self.end_earlier()?;
@@ -262,7 +267,7 @@ impl<'a> Shrinker<'a> {
             self.remove(Plan::fault_parts)?;
             self.lighten()?;
             self.remove(Plan::operation_parts)?;
-            if !self.failure.is_over_limit() {
+            if !self.keeps_settings() {
                 self.shorten_pauses()?;
                 self.remove_nodes()?;
                 self.remove(Plan::setting_parts)?;
@@ -339,7 +344,7 @@ impl<'a> Shrinker<'a> {
     /// exceeded limit, no variants are tried, because limits apply only to the scenario's own schedule.
     /// Any deferred events are added to the `budget`.
     fn vary(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
-        if self.failure.is_over_limit() {
+        if self.failure.is_over_limit() || plan.is_generated() {
             return Ok(false);
         }
         let variants = Variants::new(plan, &self.seen, &self.failure);
