@@ -9,6 +9,8 @@
 //!   removes its own copy. At the end of the run, the data must therefore be on the replicas or in another hint.
 //! - As an exception to the two rules above, a node may drop a hint, provided that it reports the `hint_dropped` fact.
 //! - A dissolved cluster's state of a register may lose to the surviving cluster's, even if its revision is higher.
+//! - A deletion is judged once it is durable. If the target has joined another cluster by then and may have renumbered
+//!   its writes, its disk no longer tells whether it had the hint's data.
 //! - A dropped hint must not be the last copy of a write whose acknowledgement relied on hints.
 //! - At startup, and whenever it has nothing left to sync, a node must have an accurate count of the hints on its disk.
 //!
@@ -133,6 +135,7 @@ impl HintLedger {
         };
         let may_lose = register::is_taken_over(clock);
         if hosts[keeper].harmed
+            || !ghost.are_dots_comparable() && is_in_another_cluster(node, *target, hosts)
             || is_known(&heirs, &|held| held.descends(clock) || may_lose && !held.is_empty())
         {
             self.delivered += 1;
@@ -186,6 +189,12 @@ impl HintLedger {
         findings
             .conclude("hint-ledger", format!("{delivered} hints delivered, {dropped} dropped and reported"))
     }
+}
+
+fn is_in_another_cluster(keeper: &Core, target: NodeId, hosts: &[Host]) -> bool {
+    let founding = |node: &Core| Some(node.placement()?.id().founding);
+    let theirs = host_of(target).and_then(|host| founding(hosts.get(host)?.node.as_ref()?));
+    founding(keeper).zip(theirs).is_some_and(|(own, theirs)| own != theirs)
 }
 
 /// Returns a flag and a list of nodes. The flag is set if `target` gains or loses the key in a layout change. When
