@@ -13,7 +13,8 @@ const GENERATED: &str = "1-minimal as a load: the failure disappears if any sing
     operations were not removed individually";
 const WHOLE_LOAD: &str = "1-minimal under the original load: the failure disappears if any single fault or listed \
     operation is removed";
-const CAVEAT: &str = " The limit in [expect] was chosen for the whole run, so even a correct store may exceed it in this plan.";
+const CAVEAT: &str = " The limit in [expect] was chosen for the whole run, so even a correct store may exceed it in \
+    this plan.";
 
 /// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished.
 pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, minimal: bool) -> String {
