@@ -300,6 +300,10 @@ impl Mechanisms {
         // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
         let patience = Duration::from_millis(ctx.config.limits.read_errors_millis);
         let (errors, gap) = (&mut self.repair.survey_errors, patience.max(ctx.config.suspect_after));
+        if self.replica.store.engine.may_pass(ctx.disk) && errors.note(ctx.now.mono, gap) >= patience {
+            // The errors may have ended since the last repair round.
+            self.repair.table.check_again(&mut self.replica, ctx);
+        }
         let mut must_wait = |replica: &Replica, ctx: &mut Context| {
             replica.store.engine.may_pass(ctx.disk) && errors.note(ctx.now.mono, gap) < patience
         };

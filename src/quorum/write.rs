@@ -2,6 +2,10 @@
 //!
 //! With a **sloppy** quorum, a stand-in with a hint on disk counts in place of the replica it stands in for. A replica
 //! and its stand-in together count only once.
+//!
+//! A **strict** quorum must share a replica with every earlier quorum, and that replica must remember what it was told.
+//! A replica that has lost its disk has forgotten both its data and the layouts that it had adopted. It therefore
+//! counts towards W only once the other replicas have the write too.
 
 use alloc::vec::Vec;
 
@@ -69,6 +73,8 @@ pub struct WriteTally {
     /// Replicas that have the write, in memory or on disk.
     held: Mask,
     durable: Mask,
+    /// Replicas that have the write, as well as their earlier data.
+    intact: Mask,
     failed: Mask,
     excused: Mask,
     stand_ins: Vec<StandIn>,
@@ -92,6 +98,7 @@ impl WriteTally {
             record,
             held: 0,
             durable: 0,
+            intact: 0,
             failed: 0,
             excused: 0,
             stand_ins: Vec::new(),
@@ -193,6 +200,9 @@ impl WriteTally {
         self.held |= bit;
         if ack >= Ack::OnDisk {
             self.durable |= bit;
+        }
+        if ack != Ack::OnNewDisk {
+            self.intact |= bit;
         }
     }
 
@@ -327,11 +337,18 @@ impl WriteTally {
         }
     }
 
+    /// Returns the `counted` replicas that W may rely on.
+    fn trusted(&self, counted: Mask) -> Mask {
+        let forgetful = if self.counting.sloppy { 0 } else { self.held & !self.intact };
+        let is_partial = || self.nodes(!counted).any(|node| self.seat_counts(node));
+        if forgetful != 0 && is_partial() { counted & !forgetful } else { counted }
+    }
+
     fn short(&self, held: Mask, durable: Mask, states: &[HintState]) -> Option<Shortfall> {
         let (counted, seats) = (self.counted(held, durable), self.seats(states));
         shortfall(&self.demands, |knob| match knob {
             Knob::Dw => durable,
-            Knob::W => counted | seats,
+            Knob::W => self.trusted(counted) | seats,
             _ => counted,
         })
     }

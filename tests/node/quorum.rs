@@ -11,6 +11,7 @@ use kvsim::node::outbox::Halt;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::{Impossible, Level};
+use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::{Table, at, get, is_unknown, put, put_with, strict};
 
@@ -26,6 +27,31 @@ fn a_write_is_acknowledged_only_once_it_is_on_w_disks() {
     assert!(!table.replies.contains_key(&tag), "one disk should not be a quorum");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, .. }), "{:?}", table.replies[&tag]);
+}
+
+#[test]
+fn a_strict_write_counts_a_wiped_replica_only_together_with_all_the_others() {
+    let mut table = Table::new(3);
+    let config = table.crash(2);
+    table.disks.insert(2, SimDisk::new());
+    table.partition(&[3]);
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(1));
+    let outcome = |table: &mut Table, request| {
+        let tag = table.ask(1, request);
+        table.advance(Duration::from_secs(3));
+        table.replies[&tag].clone()
+    };
+    let doubtful = outcome(&mut table, strict(put("key", "1")));
+    assert!(is_unknown(&doubtful, 1, 2), "{doubtful:?}");
+    assert!(matches!(outcome(&mut table, put("key", "2")), Outcome::Written { acks: 2, .. }));
+    table.heal();
+    table.advance(Duration::from_secs(3));
+    let config = table.crash(2);
+    table.disks.insert(2, SimDisk::new());
+    table.boot(config).expect("it starts");
+    let all = outcome(&mut table, strict(at(put("key", "3"), Level::All)));
+    assert!(matches!(all, Outcome::Written { acks: 3, .. }), "{all:?}");
 }
 
 /// The network delivers a write twice. The second copy is a no-op, but its acknowledgement must wait, because the first

@@ -20,8 +20,9 @@
 //!   again, including its own, and refetches any slots whose record it has lost.
 //! - **A transient read error does not destroy data.** The node waits a minute for read errors to pass
 //!   ([`DamageAge`]), and it rereads the damaged ranges before rewriting the table.
-//! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy. Writes
-//!   held only by the two damaged replicas are then lost, and the `damage_shared` fact reports the loss.
+//! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy, except
+//!   that each allows the other's read errors that minute. Writes held only by the two damaged replicas are then lost,
+//!   and the `damage_shared` fact reports the loss.
 //! - **If all replicas are damaged in the same range**, they keep waiting as long as any replica reports read errors
 //!   there, because such errors may be transient. If every replica can read the range but finds a checksum mismatch,
 //!   the data is lost, and the keys can be written again. (The part of a range that is damaged on every replica almost
@@ -125,7 +126,7 @@ impl TableRepair {
             Some(job) if job.suspect == suspect && job.is_under(placement) => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
-                let is_awaited = || is_patient && self.may_pass && job.may_hold_last_copy(ctx);
+                let is_awaited = || job.outwaits_errors(age, self.may_pass, ctx);
                 // It also retries if a key has too many versions, because a client may since have reconciled them.
                 if let Some(found) = job.refetch.found()
                     && (!job.is_answered(is_patient, replica, ctx)
@@ -208,7 +209,8 @@ impl TableRepair {
     /// driver.
     pub fn advance(&mut self, rebuild: &mut Rebuild, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
-        let is_patient = self.age.of(job.suspect.table, ctx.now.mono) < READ_ERRORS_PASS;
+        let age = self.age.of(job.suspect.table, ctx.now.mono);
+        let is_patient = age < READ_ERRORS_PASS;
         if !replica.store.engine.is_suspect(job.suspect.table) {
             self.task = None;
             ctx.fact(Fact::DamageRepaired);
@@ -218,7 +220,7 @@ impl TableRepair {
         {
             return;
         }
-        if is_patient && self.may_pass && job.may_hold_last_copy(ctx) {
+        if job.outwaits_errors(age, self.may_pass, ctx) {
             return;
         }
         let durable = replica.store.engine.durable();
@@ -397,6 +399,14 @@ impl TableRepairTask {
             }
         }
         lost.is_empty() || replica.store.withdraw_floor(&lost, ctx.disk).is_ok()
+    }
+
+    /// Returns whether the repair still waits for read errors to pass, because they may hide the last copy of a write.
+    /// `age` and `may_pass` describe this node's own damage.
+    fn outwaits_errors(&self, age: Duration, may_pass: bool, ctx: &Context) -> bool {
+        let is_recent = age.as_millis() < ctx.config.limits.read_errors_millis;
+        is_recent && self.refetch.unknown_slots().next().is_some()
+            || age < READ_ERRORS_PASS && may_pass && self.may_hold_last_copy(ctx)
     }
 
     /// Returns whether every other replica of some affected slot has reported damage in that slot.

@@ -214,7 +214,8 @@ impl Replica {
         ctx: &mut Context,
         read: impl FnOnce(&mut Store, &mut dyn Disk) -> Result<T, StoreError>,
     ) -> Option<T> {
-        if !self.completeness.is_readable(slot, ctx.identity) {
+        // Without its layouts, the node cannot tell whether the slot has moved.
+        if ctx.placement.is_none() || !self.completeness.is_readable(slot, ctx.identity) {
             ctx.fact(Fact::SlotRefused);
             return None;
         }
@@ -225,7 +226,7 @@ impl Replica {
 
     /// Returns whether this node is a replica of `key` and has complete data for the key's slot.
     pub fn is_complete_for(&self, key: &[u8], ctx: &Context) -> bool {
-        ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx)
+        ctx.placement.is_some() && ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx)
     }
 
     /// Returns whether the disk holds complete data for every slot that this node owns under the newest layout.

@@ -124,15 +124,17 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
     let mut checks = of_replies(cluster, history, quorums, ghost);
     let periods = ghost.steady.all();
     checks.push(levels::check(scenario, history, periods, was_short));
-    // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
-    // relies on such a replica may leave an older version in place, so the next two checks ignore the write.
-    let is_blind = |write: &Operation| !ghost.is_quiet() && ghost.overlaps_blind_ack(write);
+    // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a sloppy write
+    // that relies on such a replica may leave an older version in place, so the next two checks ignore the write.
+    let strict = scenario.strict_clients();
+    let has_strict_client = |operation: &Operation| strict.get(operation.client as usize) == Some(&true);
+    let is_blind =
+        |write: &Operation| !ghost.is_quiet() && !has_strict_client(write) && ghost.overlaps_blind_ack(write);
     let counts =
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
-    let strict = scenario.strict_clients();
     let is_strict = |operation: &Operation| {
-        strict.get(operation.client as usize) == Some(&true) && !ghost.excuses(operation) && counts(operation)
+        has_strict_client(operation) && !ghost.excuses(operation) && counts(operation)
     };
     let sequence =
         strict.contains(&true).then(|| sequence::check(&ghost.without_lost(history), is_strict, was_short));

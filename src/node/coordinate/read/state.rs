@@ -113,7 +113,7 @@ impl Read {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
             && !self.awaits_undoubted()
-            && let Some(merged) = self.merged.as_ref().filter(|merged| merged.clock().descends(&self.floor))
+            && let Some(merged) = self.merged.as_ref().filter(|merged| self.is_covered_by(merged, ctx))
             && (!merged.is_empty() || self.tally.can_deny())
         {
             let siblings = merged.clone();
@@ -137,6 +137,19 @@ impl Read {
         goal.sent.extend(behind.iter().copied());
         self.goal = Some(goal);
         behind
+    }
+
+    /// Returns whether `merged` contains everything that the client has seen.
+    ///
+    /// The client's floor may come from a replica that has left in the middle of a sweep, so that no replica has that
+    /// floor yet. The replicas do have all writes below it, so their combined replies are enough. A floor above this
+    /// node's series belongs to no sweep that the node knows of, and shows that the cluster has lost its newer data.
+    fn is_covered_by(&self, merged: &Siblings, ctx: &Context) -> bool {
+        let floor = self.floor.floor();
+        merged.clock().descends(&self.floor)
+            || self.answers.len() == self.tally.replicas().nodes().len()
+                && floor <= ctx.identity.series
+                && merged.clock().joined(&Clock::of_floor(floor)).descends(&self.floor)
     }
 
     /// Returns whether the read waits for a replica beyond its quorum. It does so only if the wait ends in good time.
@@ -192,7 +205,12 @@ impl Read {
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {
         let replicas = goal.merged.min(self.tally.replicas().count(|node| goal.holders.contains(&node)));
         let sources = Sources { replicas, unheard: self.tally.unheard() };
-        found(&self.key, &goal.siblings, sources, self.asker, ctx)
+        let mut siblings = goal.siblings.clone();
+        if siblings.clock().floor() < self.floor.floor() {
+            // The new context must cover the old one.
+            Arc::make_mut(&mut siblings).raise_floor(self.floor.floor());
+        }
+        found(&self.key, &siblings, sources, self.asker, ctx)
     }
 
     /// Returns the outcome of a read that failed to produce a result.

@@ -406,7 +406,9 @@ impl Writes {
                     write.forgetful.push(node);
                 }
                 write.note_beside(beside);
-                write.tally.acked(node, ack);
+                // A new replica has forgotten nothing: the write also needs a quorum of the old ones.
+                let is_new = ack == Ack::OnNewDisk && ctx.gains(node, write.slot);
+                write.tally.acked(node, if is_new { Ack::OnDisk } else { ack });
                 write.release_hints(op, ack, ctx);
             }
             None => {

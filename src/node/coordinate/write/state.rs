@@ -251,13 +251,18 @@ impl WriteOp {
 
     /// Returns the outcome of a write that has not met its quorum.
     pub fn unknown(&self, cluster: ClusterId) -> Outcome {
-        let (unmet, needed) = match self.tally.shortfall() {
-            Some(short) => (short.knob, short.needed),
+        let acks = self.tally.acks();
+        let (unmet, acks, needed) = match self.tally.shortfall() {
+            // A replica that has lost its disk may have the write and yet not count.
+            Some(short) if short.knob == Knob::W && acks >= short.needed => {
+                (Knob::W, short.have, short.needed)
+            }
+            Some(short) => (short.knob, acks, short.needed),
             // The write is not on its coordinator's disk yet.
-            None => (Knob::W, self.tally.acks() + 1),
+            None => (Knob::W, acks, acks + 1),
         };
         let write = Some((self.dot, self.context(cluster)));
-        Outcome::Unknown { acks: self.tally.acks(), needed, unmet, write }
+        Outcome::Unknown { acks, needed, unmet, write }
     }
 
     /// Returns the asker whose request started this write and any query before it.
