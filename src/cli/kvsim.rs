@@ -7,6 +7,7 @@ mod compare;
 mod coverage;
 mod debug;
 mod explain;
+mod good;
 mod ledger;
 mod load;
 mod merge;

@@ -14,6 +14,7 @@
 //! - [`explanation`] combines the results into text, a web page or JSON.
 
 mod awaited;
+mod beliefs;
 pub mod causes;
 pub mod chances;
 pub mod diagram;

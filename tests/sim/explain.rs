@@ -457,6 +457,30 @@ fn an_explanation_admits_that_a_change_may_only_hide_the_failure() {
     assert!(text(&nearest["text"]).contains("may only hide the failure"), "{nearest}");
 }
 
+/// Gossip has had no time to announce the hint.
+#[test]
+fn an_explanation_tells_what_a_coordinator_has_not_heard() {
+    let folder = Folder::new("explain-beliefs");
+    let path = folder.0.join("run.toml");
+    let scenario = "cluster = { nodes = 3, n = 2 }\nrun.duration = '6s'\nexpect.latency.get.max = '1us'\n\
+        fault = [{ crash = { at = '3s', node = 'n2' } }]\n\
+        [clients]\ntimeout = '2s'\nr = 'one'\noperations = [\n\
+        { at = '3100ms', client = 0, op = 'put', key = 'KEY', value = '1', node = 'n1' },\n\
+        { at = '3101ms', client = 0, op = 'get', key = 'KEY', node = 'n1' }]";
+    let told = ["k0", "k1", "k2", "k3"].into_iter().find_map(|key| {
+        fs::write(&path, scenario.replace("KEY", key)).expect("a file");
+        let told = json(&kvsim(["explain", path.to_str()?, "--seed", "1", "--json", "--time", "1ms"]));
+        (!text(&told["setting"]).contains("n3")).then_some(told)
+    });
+    let told = told.expect("a key that n3 does not replicate");
+    assert!(
+        text(&told["setting"])
+            .starts_with("3 nodes, N=2 R=quorum W=quorum, sloppy quorums. Client c0 sets r = one.")
+    );
+    let story = told["story"].to_string();
+    assert_eq!(story.matches("(n1 has not heard that n3 keeps a hint for n2)").count(), 1, "{story}");
+}
+
 #[test]
 fn an_explanation_tells_that_a_node_has_taken_the_address_of_another() {
     let path = concat!(

@@ -111,6 +111,32 @@ fn a_regression_that_was_written_by_hand_is_not_overwritten() {
     assert_eq!(fs::read_to_string(folder.0.join("told.toml")).expect("the file"), text);
 }
 
+/// Stands in for a good build that needs the pause, although the failure does not.
+#[test]
+fn a_plan_must_pass_on_the_good_build() {
+    let folder = Folder::new("shrink-good");
+    let scenario = "cluster.nodes = 1\nrun.duration = '2s'\nexpect.latency.get.max = '1us'\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]\n\
+        fault = [{ pause = { at = '500ms', for = '10ms', node = 'n1' } }]";
+    fs::write(folder.0.join("large.toml"), scenario).expect("a file");
+    // The shell runs this file, because the command's first argument is `run`.
+    fs::write(folder.0.join("run"), "grep pause \"$1\" > /dev/null").expect("a file");
+    let shrink = |good: &[&str]| {
+        let mut shrink = command(["shrink", "large.toml", "--seed", "1", "--json", "--out", "small.toml"]);
+        shrink.args(good).current_dir(&folder.0).output().expect("it starts")
+    };
+    assert_eq!(json(&shrink(&[]))["faults"][1], 0);
+    let vetted = json(&shrink(&["--good", "sh"]));
+    assert!(vetted["faults"][1] == 1 && vetted["minimal"] == true, "{vetted}");
+    for (good, complaint) in [(env!("CARGO_BIN_EXE_kvsim"), "either (SAFETY"), ("./missing", "cannot run")] {
+        let output = shrink(&["--good", good]);
+        assert!(
+            code(&output) == 2 && String::from_utf8_lossy(&output.stderr).contains(complaint),
+            "{output:?}"
+        );
+    }
+}
+
 /// Runs a scenario without its `[regression]` table.
 fn run_bare(folder: &Folder, scenario: &str, seed: &str) -> Value {
     let path = folder.0.join("bare.toml");

@@ -15,11 +15,21 @@ const WHOLE_LOAD: &str = "1-minimal under the original load: the failure disappe
     operation is removed";
 const CAVEAT: &str = " The limit in [expect] was chosen for the whole run, so even a correct store may exceed it in \
     this plan.";
+const VETTED: &str = " A plan counts only if it passes on the good build, as this one does.";
 
-/// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished.
-pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, minimal: bool) -> String {
+/// `begun` is the result of [`Shrinker::begin`], and `minimal` says whether the search has finished. If `is_vetted`,
+/// every plan has had to pass on a [good build](super::good).
+pub(super) fn certificate(
+    shrinker: &Shrinker,
+    begun: Result<bool, TimeUp>,
+    minimal: bool,
+    is_vetted: bool,
+) -> String {
     let reason = match begun {
-        Ok(true) if minimal => return claim(shrinker),
+        Ok(true) if minimal => return claim(shrinker, is_vetted),
+        Ok(false) if is_vetted => {
+            "this is the original run. No plan made from it both fails in the same way and passes on the good build."
+        }
         Ok(true) => "this is the best so far, the smallest run found within the time limit.",
         Ok(false) if shrinker.failure.is_missed_deadline() => {
             "this is the original run, because it misses the deadline even without any one of its client groups or \
@@ -40,12 +50,13 @@ pub(super) fn certificate(shrinker: &Shrinker, begun: Result<bool, TimeUp>, mini
     format!("Not 1-minimal: {reason}")
 }
 
-fn claim(shrinker: &Shrinker) -> String {
+fn claim(shrinker: &Shrinker, is_vetted: bool) -> String {
     let Shrinker { failure, best, seen, .. } = shrinker;
+    let vetted = if is_vetted { VETTED } else { "" };
     if !shrinker.keeps_settings() {
         return format!(
             "{LISTED}, or any single setting in [{}]. The settings in [run], [cluster] and [clients], and `idle`, were \
-             not minimised.",
+             not minimised.{vetted}",
             REMOVABLE.join("], [")
         );
     }
@@ -61,6 +72,6 @@ fn claim(shrinker: &Shrinker) -> String {
         " The expected values depend on every operation on the key, so a plan counts only if all of them keep their \
          results."
     });
-    let caveat = if failure.is_over_limit() { CAVEAT } else { "" };
+    let caveat = if failure.is_over_limit() && !is_vetted { CAVEAT } else { vetted };
     format!("{parts}.{reach}{kept} The settings were not minimised.{caveat}")
 }

@@ -11,6 +11,7 @@ use std::{format, thread};
 use serde::Serialize;
 
 use super::certificate::certificate;
+use super::good::GoodBuild;
 use super::load::{self, Loaded};
 use super::parallel::{jobs, quietly};
 use super::progress::Progress;
@@ -120,17 +121,17 @@ fn search_with(
     effort: &Effort,
 ) -> Result<(Ended, Shrunk), String> {
     let (failure, from) = (target(loaded, ended)?, loaded.replay_line(ended));
-    let path = effort
-        .out
-        .clone()
-        .unwrap_or_else(|| save::free_path(&format!("{}-seed{}-shrunk", loaded.scenario.name, ended.seed)));
+    let name = format!("{}-seed{}-shrunk", loaded.scenario.name, ended.seed);
+    let path = effort.out.clone().unwrap_or_else(|| save::free_path(&name));
     save::check_place(&path, TITLE)?;
     let seen = Seen::of(ended, &failure).expect("the failure came from this run");
-    let limit = RealDuration::from_nanos(effort.time.0);
-    let progress = Progress::begin("shrinking: looking for a first plan", limit);
-    let jobs = jobs(effort.jobs);
+    let unlisted = listing::unlisted(&loaded.text, &ended.world);
+    let good = effort.good.as_deref().map(|program| GoodBuild::open(program, &unlisted)).transpose()?;
+    let progress =
+        Progress::begin("shrinking: looking for a first plan", RealDuration::from_nanos(effort.time.0));
     let search = |count: usize, attempt: &(dyn Fn(usize) -> Tried + Sync)| {
-        first_success(count, attempt, jobs, &|| !progress.proceed())
+        let vetted = |number| good.iter().fold(attempt(number), |tried, good| good.vet(tried));
+        first_success(count, &vetted, jobs(effort.jobs), &|| !progress.proceed())
     };
     let tell = |plan: &Plan, runs: u64| {
         let operations = if plan.is_generated() { "generated".into() } else { plan.operations().to_string() };
@@ -150,10 +151,10 @@ fn search_with(
     progress.end();
     let original = !matches!(begun, Ok(true));
     let (best, text) = match original {
-        true => (&listed, listing::unlisted(&loaded.text, &ended.world)),
+        true => (&listed, unlisted),
         false => (&shrinker.best, shrinker.best.text()),
     };
-    let certificate = certificate(&shrinker, begun, minimal);
+    let certificate = certificate(&shrinker, begun, minimal, good.is_some());
     let title = format!("{TITLE} `{from}` ({}).", shrinker.failure);
     let small = save(runner, &path, text, [&title, &certificate])?;
     let Failure { verdict, check, kind, .. } = shrinker.failure.clone();

@@ -169,11 +169,14 @@ pub struct Effort {
     /// `explain`].
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+    /// A build of kvsim without the bug. Only runs that pass on it count as smaller runs.
+    #[arg(long, value_name = "PROGRAM")]
+    pub good: Option<PathBuf>,
 }
 
 impl Default for Effort {
     fn default() -> Effort {
-        Effort { time: Duration::from_secs(300), jobs: None, out: None }
+        Effort { time: Duration::from_secs(300), jobs: None, out: None, good: None }
     }
 }
 

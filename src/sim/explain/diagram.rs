@@ -136,10 +136,11 @@ fn ends(row: &Row) -> String {
 pub fn described(row: &Row) -> String {
     let late = if row.is_too_late { " (arrives after the failure)" } else { "" };
     let lost = if row.kind == Kind::Lost { " (lost)" } else { late };
+    let remarks = row.aside() + lost;
     let text = match (row.changes.is_empty(), row.what.is_empty()) {
-        (true, _) => format!("{}{lost}", row.what),
+        (true, _) => format!("{}{remarks}", row.what),
         (false, true) => row.changes.join(", "),
-        (false, false) => format!("{}{lost} → {}", row.what, row.changes.join(", ")),
+        (false, false) => format!("{}{remarks} → {}", row.what, row.changes.join(", ")),
     };
     let text = row.key.as_ref().map(|key| format!("{key}: ")).unwrap_or_default() + &text;
     if row.facts.is_empty() { text } else { format!("{text} [{}]", row.facts.join(", ")) }

@@ -17,12 +17,14 @@ use super::outage::Outage;
 use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
 use super::{drawing, narrative};
+use crate::base::bytes::Bytes;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::node::fact::Fact;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::report::failure::{self, Suggestion, Summary};
-use crate::sim::report::{Setting, page, story, wrap};
+use crate::sim::report::{Setting, options, page, story, wrap};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
@@ -43,7 +45,7 @@ pub struct Explanation<'a> {
     /// The command that reproduces the original run, if the run being explained is a reduced version of it.
     from: Option<String>,
     failure: Failure,
-    key: Option<String>,
+    key: Option<Bytes>,
     rows: Vec<Row>,
     needed: Needed,
     /// The last event before the world was copied, and the debugger commands that reproduce the copy. `None` unless the
@@ -114,7 +116,6 @@ impl<'a> Explanation<'a> {
             rows.retain(|row| row.event >= *event && row.concerns_key);
             rows.truncate(ROWS_MAX);
         }
-        let key = key.map(|key| key.escape_ascii().to_string());
         Some(Explanation {
             ended,
             setting,
@@ -131,6 +132,23 @@ impl<'a> Explanation<'a> {
 
     fn diagram(&self) -> Diagram<'_> {
         Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
+    }
+
+    /// Describes the quorums and the key's replicas, which a reader needs in order to judge the events.
+    fn premises(&self) -> String {
+        let world = &self.ended.world;
+        let replicas = self.key.iter().filter_map(|key| {
+            let names: Vec<String> = newest_replicas(world, key).iter().map(ToString::to_string).collect();
+            let key = key.escape_ascii();
+            (!names.is_empty()).then(|| format!("In the end, the replicas of {key} are {}.", names.join(" ")))
+        });
+        let cluster = format!("{}.", options::cluster(world.scenario()));
+        [cluster]
+            .into_iter()
+            .chain(options::overrides(world.scenario()))
+            .chain(replicas)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Returns the reasons why the cluster cannot recover, along with each node's view of the cluster. Applies only to
@@ -185,6 +203,7 @@ impl<'a> Explanation<'a> {
             wrap::beside(&format!("{:>9}  ", format!("#{}", sentence.event)), &sentence.text, width)
         });
         for (title, body) in [
+            ("setting", wrap::beside("  ", &self.premises(), width)),
             ("story", story.collect()),
             ("what happened", diagram.text(width)),
             ("in the end", self.stuck().iter().map(|line| wrap::beside("  ", line, width)).collect()),
@@ -221,6 +240,7 @@ impl<'a> Explanation<'a> {
         });
         let shown = self.ended.reasons.join("\n") + "\n" + &self.diagram().text(self.setting.width);
         let sections = context! {
+            setting => self.premises(),
             origin => self.from.clone(),
             story => story.collect::<Vec<_>>(),
             diagram => self.svg(),
@@ -242,8 +262,9 @@ impl<'a> Explanation<'a> {
             "verdict": self.failure.verdict.name(),
             "check": self.failure.check,
             "kind": self.failure.kind,
-            "key": self.key,
+            "key": self.key.as_ref().map(|key| key.escape_ascii().to_string()),
             "summary": Summary::of(self.ended),
+            "setting": self.premises(),
             "story": narrative::tell(&diagram),
             "needed": self.needed,
             "copied_after": self.copy.as_ref().map(|(after, _)| after),
@@ -378,7 +399,8 @@ fn in_flight(mut later: Vec<Row>, last: u64, causes: &Causes) -> Vec<Row> {
     let was_sent = |row: &Row| causes.of(row.event).is_some_and(|sent| sent <= last);
     later.retain(|row| row.kind == Kind::Frame && row.concerns_key && row.carries_data && was_sent(row));
     // The effects of such a frame depend on events after the failure, which the diagram does not show.
-    let without_effects = |row| Row { is_too_late: true, changes: Vec::new(), facts: Vec::new(), ..row };
+    let without_effects =
+        |row| Row { is_too_late: true, changes: Vec::new(), mistakes: Vec::new(), facts: Vec::new(), ..row };
     later.into_iter().take(FRAMES_MAX).map(without_effects).collect()
 }
 

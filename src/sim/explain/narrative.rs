@@ -82,6 +82,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         Kind::Fault if row.what.ends_with(" ends") && row.changes.is_empty() => Some(2),
         Kind::Fault => Some(4),
         _ if row.is_too_late || row.has_moved => Some(3),
+        Kind::Frame if !row.mistakes.is_empty() => Some(3),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(if row.concerns_key { 3 } else { 2 }),
         // A data change that no message caused usually indicates data loss.
@@ -121,6 +122,7 @@ fn sentence(diagram: &Diagram, row: &Row) -> String {
         }
         (Kind::Sync | Kind::Job | Kind::Change, _) => format!("On {to}, {what}"),
     };
+    let event = event + &row.aside();
     let event = match turning_point(row).filter(|name| !event.contains(name)) {
         Some(name) => format!("{event} [{name}]"),
         None => event,

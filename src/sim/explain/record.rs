@@ -8,6 +8,7 @@ use std::vec::Vec;
 use serde::{Serialize, Serializer};
 
 use super::awaited::Awaited;
+use super::beliefs;
 use super::causes::Causes;
 use super::moves::Moves;
 use super::watched::Watched;
@@ -86,6 +87,9 @@ pub struct Row {
     pub key: Option<String>,
     /// The effects of this event on the nodes' data for the key, such as `n2 has 1`.
     pub changes: Vec<String>,
+    /// For a request that concerns the key: what its recipient wrongly believes about the other nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mistakes: Vec<String>,
     /// The facts that nodes reported as a result of this event.
     pub facts: Vec<&'static str>,
     /// The nodes that the recipient declared down as a result of this event.
@@ -145,6 +149,7 @@ impl Row {
             key: None,
             changes,
             facts,
+            mistakes: Vec::new(),
             convicted: Vec::new(),
             concerns_key: true,
             is_too_late: false,
@@ -160,6 +165,11 @@ impl Row {
             is_excess: false,
             has_moved: false,
         }
+    }
+
+    /// Returns the recipient's mistakes in parentheses, or an empty string.
+    pub fn aside(&self) -> String {
+        if self.mistakes.is_empty() { String::new() } else { format!(" ({})", self.mistakes.join("; ")) }
     }
 }
 
@@ -420,22 +430,23 @@ impl Recorder {
                 let (sender, recipient) = (*from as usize, *to as usize);
                 let is_cut = world.network().would_stop(sender, recipient, at);
                 let arrives = world.hosts()[recipient].is_up() && !is_cut;
+                let mut mistakes = Vec::new();
                 if arrives && let Ok((_, message)) = wire::decode(world.scenario().nodes[0].cluster, frame) {
                     self.awaited.note_arrival(sender, recipient, &message);
+                    mistakes =
+                        self.mistakes(world, recipient, message.forwarding().map(|it| &it.request.key));
                 }
                 let kind = if arrives { Kind::Frame } else { Kind::Lost };
-                Some(Row { kind, ..self.frame(world, (from + 1, to + 1), frame, (number, at)) })
+                Some(Row { kind, mistakes, ..self.frame(world, (from + 1, to + 1), frame, (number, at)) })
             }
             Event::Request { client, .. } => {
                 let operation = last_of(world, *client)?;
-                let (from, to) = (Some(Lane::Client(*client)), Some(Lane::Node(operation.node)));
-                let concerns_key = self.key.as_ref() == Some(&operation.key);
-                let carries_data = operation.is_write();
                 Some(Row {
-                    from,
-                    to,
-                    concerns_key,
-                    carries_data,
+                    from: Some(Lane::Client(*client)),
+                    to: Some(Lane::Node(operation.node)),
+                    concerns_key: self.key.as_ref() == Some(&operation.key),
+                    carries_data: operation.is_write(),
+                    mistakes: self.mistakes(world, operation.node as usize - 1, Some(&operation.key)),
                     ..row(Kind::Request, story::request(operation) + &story::retry(world, operation))
                 })
             }
@@ -471,6 +482,12 @@ impl Recorder {
             }
             _ => inside(world, event, (number, at), &self.awaited),
         }
+    }
+
+    /// Returns the mistaken beliefs with which `host` starts a request, if the request is for the key.
+    fn mistakes(&self, world: &World, host: usize, requested: Option<&Bytes>) -> Vec<String> {
+        let key = requested.filter(|_| requested == self.key.as_ref());
+        key.map(|key| beliefs::mistakes(world, host, key)).unwrap_or_default()
     }
 
     fn frame(

@@ -5,6 +5,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::time::Duration;
+use crate::node::consistency::Consistency;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::network::Shape;
@@ -14,17 +15,9 @@ use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Pace};
 /// label, such as `cluster`.
 pub fn options(world: &World) -> String {
     let scenario = world.scenario();
-    let node = &scenario.nodes[0];
     let (network, disk) = (&scenario.network, &scenario.disk);
     let mut lines = std::vec![
-        format!(
-            "cluster   {} nodes, N={} R={} W={}, {} quorums",
-            scenario.nodes.len(),
-            node.n,
-            node.consistency.r,
-            node.consistency.w,
-            if node.consistency.sloppy { "sloppy" } else { "strict" }
-        ),
+        format!("cluster   {}", cluster(scenario)),
         format!(
             "run       {}, then up to {} to recover{}",
             scenario.duration,
@@ -63,6 +56,30 @@ pub fn options(world: &World) -> String {
         lines.push(format!("drawn     {:<14}{}", drawn.name, drawn.value));
     }
     lines.join("\n")
+}
+
+/// Describes the size of the cluster and its default quorums.
+pub fn cluster(scenario: &Scenario) -> String {
+    let (count, node) = (scenario.nodes.len(), &scenario.nodes[0]);
+    let Consistency { r, w, sloppy, .. } = node.consistency;
+    format!("{count} nodes, N={} R={r} W={w}, {} quorums", node.n, if sloppy { "sloppy" } else { "strict" })
+}
+
+/// Returns a sentence for each client group that overrides the default options.
+pub fn overrides(scenario: &Scenario) -> impl Iterator<Item = String> {
+    let mut next = 0;
+    scenario.clients.iter().filter_map(move |plan| {
+        let first = next;
+        next += plan.count;
+        let asked: Vec<String> =
+            plan.options.values().map(|(name, value)| format!("{name} = {value}")).collect();
+        let who = match plan.count {
+            0 => return None,
+            1 => format!("Client c{first} sets"),
+            _ => format!("Clients c{first} to c{} set", next - 1),
+        };
+        (!asked.is_empty()).then(|| format!("{who} {}.", asked.join(", ")))
+    })
 }
 
 fn heal(scenario: &Scenario) -> String {
