@@ -177,7 +177,9 @@ impl Mechanisms {
             let ack = ack.filter(|_| !may_discard(sender, ctx)).or(is_final.then_some(Ack::OnDisk));
             return hints.on_stored(op, from, ack, replica, ctx);
         }
-        if ack.is_some() && may_discard(sender, ctx) && coordinator.is_new_replica(from, op, ctx) {
+        let is_premature = may_discard(sender, ctx) && coordinator.is_new_replica(from, op, ctx)
+            || sender.layout.version == 0 && coordinator.writes.needs_intact_replicas(op);
+        if ack.is_some() && is_premature {
             return coordinator.writes.on_premature(op, from, ctx);
         }
         coordinator.on_stored(op, from, ack, beside, replica, ctx);

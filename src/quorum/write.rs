@@ -3,9 +3,9 @@
 //! With a **sloppy** quorum, a stand-in with a hint on disk counts in place of the replica it stands in for. A replica
 //! and its stand-in together count only once.
 //!
-//! A **strict** quorum must share a replica with every earlier quorum, and that replica must remember what it was told.
-//! A replica that has lost its disk has forgotten both its data and the layouts that it had adopted. It therefore
-//! counts towards W only once the other replicas have the write too.
+//! A **strict** quorum, like PW, must share a replica with every earlier quorum, and that replica must remember what it
+//! was told. A replica that has lost its disk has forgotten both its data and the layouts that it had adopted. It
+//! therefore counts only once the other replicas have the write too.
 
 use alloc::vec::Vec;
 
@@ -127,6 +127,11 @@ impl WriteTally {
 
     pub fn counting(&self) -> Counting {
         self.counting
+    }
+
+    /// Returns whether any demand is for replicas that remember their earlier data.
+    pub fn needs_intact_replicas(&self) -> bool {
+        !self.counting.sloppy || self.demands.iter().any(|demand| demand.knob == Knob::Pw)
     }
 
     /// Records that `node`, which is not a replica, was sent a hint for `target`.
@@ -337,9 +342,9 @@ impl WriteTally {
         }
     }
 
-    /// Returns the `counted` replicas that W may rely on.
+    /// Returns the `counted` replicas that a strict quorum may rely on.
     fn trusted(&self, counted: Mask) -> Mask {
-        let forgetful = if self.counting.sloppy { 0 } else { self.held & !self.intact };
+        let forgetful = self.held & !self.intact;
         let is_partial = || self.nodes(!counted).any(|node| self.seat_counts(node));
         if forgetful != 0 && is_partial() { counted & !forgetful } else { counted }
     }
@@ -348,7 +353,8 @@ impl WriteTally {
         let (counted, seats) = (self.counted(held, durable), self.seats(states));
         shortfall(&self.demands, |knob| match knob {
             Knob::Dw => durable,
-            Knob::W => self.trusted(counted) | seats,
+            Knob::W if self.counting.sloppy => counted | seats,
+            Knob::W | Knob::Pw => self.trusted(counted),
             _ => counted,
         })
     }

@@ -44,6 +44,9 @@ fn a_strict_write_counts_a_wiped_replica_only_together_with_all_the_others() {
     };
     let doubtful = outcome(&mut table, strict(put("key", "1")));
     assert!(is_unknown(&doubtful, 1, 2), "{doubtful:?}");
+    let mut primary = put("key", "1");
+    primary.options.pw = Some(Level::Quorum);
+    assert!(matches!(outcome(&mut table, primary), Outcome::Unknown { unmet: Knob::Pw, .. }));
     assert!(matches!(outcome(&mut table, put("key", "2")), Outcome::Written { acks: 2, .. }));
     table.heal();
     table.advance(Duration::from_secs(3));

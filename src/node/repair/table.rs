@@ -40,7 +40,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::sorted::SortedSet;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::disk::{FileKind, FileName};
 use crate::node::context::Context;
@@ -69,6 +69,8 @@ pub struct TableRepair {
     renewed_for: Option<u64>,
     /// Whether the damage includes read errors, which may be transient.
     may_pass: bool,
+    /// The table whose sources have reported read errors of their own, and the time of the first report.
+    source_errors: Option<(u64, Instant)>,
     pub(in crate::node) reindex: Reindex,
 }
 
@@ -126,7 +128,7 @@ impl TableRepair {
             Some(job) if job.suspect == suspect && job.is_under(placement) => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
-                let is_awaited = || job.outwaits_errors(age, self.may_pass, ctx);
+                let is_awaited = || self.outwaits_errors(job, replica, ctx);
                 // It also retries if a key has too many versions, because a client may since have reconciled them.
                 if let Some(found) = job.refetch.found()
                     && (!job.is_answered(is_patient, replica, ctx)
@@ -149,6 +151,15 @@ impl TableRepair {
         self.task.iter().for_each(|job| job.ask_all(ctx));
     }
 
+    /// Returns whether `job` still waits for read errors to pass, because they may hide the last copy of a write.
+    fn outwaits_errors(&self, job: &TableRepairTask, replica: &Replica, ctx: &Context) -> bool {
+        let (now, patience) = (ctx.now.mono, Duration::from_millis(ctx.config.limits.read_errors_millis));
+        let is_recent = self.source_errors.is_some_and(|(_, since)| now.since(since) < patience);
+        let is_patient = self.age.of(job.suspect.table, now) < READ_ERRORS_PASS;
+        is_recent && job.unknown_slots(replica, ctx).next().is_some()
+            || is_patient && self.may_pass && job.may_hold_last_copy(ctx)
+    }
+
     fn note_remaining(&mut self, table: u64, ctx: &mut Context) {
         ctx.out.facts.extend((self.reported.replace(table) != Some(table)).then_some(Fact::DamageRemains));
     }
@@ -158,7 +169,7 @@ impl TableRepair {
     pub fn check_again(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let has_passed = replica.store.engine.look_again(ctx.disk) > 0;
         if has_passed {
-            self.task = None;
+            (self.task, self.source_errors) = (None, None);
             self.age.note(&replica.store.engine.suspects(ctx.disk), ctx.now.mono);
             ctx.fact(Fact::DamagePassed);
         }
@@ -191,6 +202,10 @@ impl TableRepair {
     pub fn on_content(&mut self, from: NodeId, content: Content, floor: PageFloor, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
         job.absences.note(&content, floor);
+        if content.may_pass && !content.unknown.is_empty() {
+            self.source_errors.take_if(|(table, _)| *table != job.suspect.table);
+            self.source_errors.get_or_insert((job.suspect.table, ctx.now.mono));
+        }
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {
                 ctx.fact(Fact::DamageRefetched);
@@ -209,8 +224,7 @@ impl TableRepair {
     /// driver.
     pub fn advance(&mut self, rebuild: &mut Rebuild, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
-        let age = self.age.of(job.suspect.table, ctx.now.mono);
-        let is_patient = age < READ_ERRORS_PASS;
+        let is_patient = self.age.of(job.suspect.table, ctx.now.mono) < READ_ERRORS_PASS;
         if !replica.store.engine.is_suspect(job.suspect.table) {
             self.task = None;
             ctx.fact(Fact::DamageRepaired);
@@ -220,9 +234,8 @@ impl TableRepair {
         {
             return;
         }
-        if job.outwaits_errors(age, self.may_pass, ctx) {
-            return;
-        }
+        let is_waiting = self.task.as_ref().is_some_and(|job| self.outwaits_errors(job, replica, ctx));
+        let Some(job) = self.task.as_mut().filter(|_| !is_waiting) else { return };
         let durable = replica.store.engine.durable();
         if job.fenced.is_some_and(|fenced| fenced > durable)
             || self.renewed_for == Some(job.suspect.table) && replica.numbering.loss().is_some()
@@ -374,11 +387,7 @@ impl TableRepairTask {
             return false;
         };
         let me = ctx.me();
-        let is_rebuilt =
-            |slot| ctx.identity.loss().is_none() || replica.completeness.received().contains(slot);
-        let mut slots =
-            self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot) && is_rebuilt(slot));
-        slots.all(|slot| {
+        self.unknown_slots(replica, ctx).all(|slot| {
             // A replica that has just gained the slot reports no damage, although it may have no data yet.
             let (new, old): (Vec<_>, Vec<_>) =
                 sources(slot, me, placement).partition(|&node| is_patient && placement.gains(node, slot));
@@ -401,12 +410,17 @@ impl TableRepairTask {
         lost.is_empty() || replica.store.withdraw_floor(&lost, ctx.disk).is_ok()
     }
 
-    /// Returns whether the repair still waits for read errors to pass, because they may hide the last copy of a write.
-    /// `age` and `may_pass` describe this node's own damage.
-    fn outwaits_errors(&self, age: Duration, may_pass: bool, ctx: &Context) -> bool {
-        let is_recent = age.as_millis() < ctx.config.limits.read_errors_millis;
-        is_recent && self.refetch.unknown_slots().next().is_some()
-            || age < READ_ERRORS_PASS && may_pass && self.may_hold_last_copy(ctx)
+    /// Returns the slots that this node needs from a source with read errors. The rebuild of a lost disk will fetch the
+    /// other slots again.
+    fn unknown_slots<'a>(
+        &'a self,
+        replica: &'a Replica,
+        ctx: &'a Context,
+    ) -> impl Iterator<Item = Slot> + 'a {
+        let (me, placement, identity) = (ctx.me(), ctx.placement, &*ctx.identity);
+        self.refetch.unknown_slots().filter(move |&slot| {
+            placement.is_some_and(|it| it.owns(me, slot)) && replica.completeness.is_readable(slot, identity)
+        })
     }
 
     /// Returns whether every other replica of some affected slot has reported damage in that slot.

@@ -226,7 +226,7 @@ impl Replica {
 
     /// Returns whether this node is a replica of `key` and has complete data for the key's slot.
     pub fn is_complete_for(&self, key: &[u8], ctx: &Context) -> bool {
-        ctx.placement.is_some() && ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx)
+        ctx.is_replica(key) && self.completeness.is_complete(slot_of(key), ctx)
     }
 
     /// Returns whether the disk holds complete data for every slot that this node owns under the newest layout.

@@ -141,15 +141,20 @@ impl Read {
 
     /// Returns whether `merged` contains everything that the client has seen.
     ///
-    /// The client's floor may come from a replica that has left in the middle of a sweep, so that no replica has that
-    /// floor yet. The replicas do have all writes below it, so their combined replies are enough. A floor above this
-    /// node's series belongs to no sweep that the node knows of, and shows that the cluster has lost its newer data.
+    /// A client that has read a missing key may have a floor from a replica that has left in the middle of a sweep, so
+    /// that no replica has that floor yet. The replicas do have all writes below it, so their combined replies are
+    /// enough. If they hold data below that floor, or this node knows of no such sweep, they may run on old disks.
     fn is_covered_by(&self, merged: &Siblings, ctx: &Context) -> bool {
-        let floor = self.floor.floor();
-        merged.clock().descends(&self.floor)
-            || self.answers.len() == self.tally.replicas().nodes().len()
-                && floor <= ctx.identity.series
-                && merged.clock().joined(&Clock::of_floor(floor)).descends(&self.floor)
+        if merged.clock().descends(&self.floor) {
+            return true;
+        }
+        let swept = Clock::of_floor(self.floor.floor());
+        let values = merged.versions().iter().filter(|version| version.value.is_some());
+        let mut dots = values.map(|version| version.dot).chain(merged.parts().iter().map(|part| part.dot));
+        self.answers.len() == self.tally.replicas().nodes().len()
+            && swept.floor() <= ctx.identity.series
+            && !dots.any(|dot| swept.covers(dot))
+            && merged.clock().joined(&swept).descends(&self.floor)
     }
 
     /// Returns whether the read waits for a replica beyond its quorum. It does so only if the wait ends in good time.

@@ -406,9 +406,7 @@ impl Writes {
                     write.forgetful.push(node);
                 }
                 write.note_beside(beside);
-                // A new replica has forgotten nothing: the write also needs a quorum of the old ones.
-                let is_new = ack == Ack::OnNewDisk && ctx.gains(node, write.slot);
-                write.tally.acked(node, if is_new { Ack::OnDisk } else { ack });
+                write.count(node, ack, ctx);
                 write.release_hints(op, ack, ctx);
             }
             None => {
@@ -425,7 +423,12 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Handles an acknowledgement that does not count, because a new replica has sent it without the layout.
+    /// Returns whether `op` is a write that must not count a node without layouts.
+    pub fn needs_intact_replicas(&self, op: OpId) -> bool {
+        self.open.get(&op).is_some_and(|write| write.tally.needs_intact_replicas())
+    }
+
+    /// Handles an acknowledgement that does not count, because a replica has sent it without the layout.
     pub fn on_premature(&mut self, op: OpId, node: NodeId, ctx: &mut Context) {
         self.open.get_mut(&op).into_iter().for_each(|write| write.resend_once(op, node, ctx));
     }

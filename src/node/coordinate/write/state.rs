@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClusterId, NodeId, OpId, RequestId, Slot, Zone};
+use crate::base::limits::PerReplica;
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -54,7 +55,7 @@ pub struct WriteOp {
     pub doubted: Option<NodeId>,
     /// The replicas that have the write, but are doubted or have lost earlier data from the key's slot.
     pub forgetful: Vec<NodeId>,
-    /// The new replicas that have acknowledged the write before they had the layout.
+    /// The replicas that have acknowledged the write before they had the layout.
     pub premature: Vec<NodeId>,
     /// Whether this is the retry of a plain write whose first attempt this replica has recognised.
     pub is_plain_retry: bool,
@@ -171,6 +172,18 @@ impl WriteOp {
     pub fn has_time_to_spare(&self, ctx: &Context) -> bool {
         ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
             && self.late.since(self.started) <= self.consistency.timeout.divided(2)
+    }
+
+    /// Counts a replica's acknowledgement.
+    pub fn count(&mut self, node: NodeId, ack: Ack, ctx: &Context) {
+        // A new replica has forgotten nothing: the write also needs a quorum of the old ones.
+        let ack = if ack == Ack::OnNewDisk && ctx.gains(node, self.slot) { Ack::OnDisk } else { ack };
+        self.tally.acked(node, ack);
+        if ack == Ack::OnNewDisk && !self.consistency.sloppy {
+            // The write may now need every replica, and must not wait out its timeout for one that is down.
+            let down: PerReplica<NodeId> = self.tally.waits_for().filter(|&it| !ctx.usable(it)).collect();
+            down.into_iter().for_each(|it| self.tally.failed(it));
+        }
     }
 
     /// Records the versions that a node already stores and that the write does not cover.
