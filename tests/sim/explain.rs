@@ -465,18 +465,14 @@ fn an_explanation_tells_what_a_coordinator_has_not_heard() {
     let scenario = "cluster = { nodes = 3, n = 2 }\nrun.duration = '6s'\nexpect.latency.get.max = '1us'\n\
         fault = [{ crash = { at = '3s', node = 'n2' } }]\n\
         [clients]\ntimeout = '2s'\nr = 'one'\noperations = [\n\
-        { at = '3100ms', client = 0, op = 'put', key = 'KEY', value = '1', node = 'n1' },\n\
-        { at = '3101ms', client = 0, op = 'get', key = 'KEY', node = 'n1' }]";
-    let told = ["k0", "k1", "k2", "k3"].into_iter().find_map(|key| {
-        fs::write(&path, scenario.replace("KEY", key)).expect("a file");
-        let told = json(&kvsim(["explain", path.to_str()?, "--seed", "1", "--json", "--time", "1ms"]));
-        (!text(&told["setting"]).contains("n3")).then_some(told)
-    });
-    let told = told.expect("a key that n3 does not replicate");
-    assert!(
-        text(&told["setting"])
-            .starts_with("3 nodes, N=2 R=quorum W=quorum, sloppy quorums. Client c0 sets r = one.")
-    );
+        { at = '3100ms', client = 0, op = 'put', key = 'k7', value = '1', node = 'n1' },\n\
+        { at = '3101ms', client = 0, op = 'get', key = 'k7', node = 'n1' }]";
+    fs::write(&path, scenario).expect("a file");
+    let path = path.to_str().expect("valid UTF-8");
+    let told = json(&kvsim(["explain", path, "--seed", "1", "--json", "--time", "1ms"]));
+    let setting = "3 nodes, N=2 R=quorum W=quorum, sloppy quorums. Client c0 sets r = one. \
+        In the end, the replicas of k7 are n2 n1.";
+    assert_eq!(told["setting"], setting);
     let story = told["story"].to_string();
     assert_eq!(story.matches("(n1 has not heard that n3 keeps a hint for n2)").count(), 1, "{story}");
 }

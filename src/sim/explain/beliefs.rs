@@ -4,7 +4,7 @@
 //! could not otherwise show why a coordinator asks the wrong nodes.
 
 use std::format;
-use std::string::String;
+use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::NodeId;
@@ -22,11 +22,11 @@ pub fn mistakes(world: &World, host: usize, key: &[u8]) -> Vec<String> {
     let others = world.hosts().iter().filter_map(|host| host.node.as_ref()).filter(|it| it.id() != node.id());
     let (replicas, outsiders): (Vec<&Core>, Vec<&Core>) =
         others.partition(|other| node.replicas(key).contains(&other.id()));
-    let hints = outsiders.iter().flat_map(|keeper| {
-        keeper.hint_targets(key).into_iter().filter_map(|target| about_hint(node, keeper.id(), target))
-    });
-    let replicas = replicas.iter().filter_map(|replica| about_replica(node, replica));
-    let all = about_layout(world, node).into_iter().chain(hints).chain(replicas);
+    let hints = outsiders.iter().filter_map(|keeper| about_hints(node, keeper, key));
+    let generations = replicas.iter().filter_map(|replica| about_generation(node, replica));
+    let suspects = names(replicas.iter().map(|replica| replica.id()).filter(|&it| !node.is_usable(it)));
+    let suspicion = suspects.map(|names| format!("wrongly believes {names} to be down"));
+    let all = about_layout(world, node).into_iter().chain(hints).chain(generations).chain(suspicion);
     all.take(MISTAKES_MAX).map(|mistake| format!("{} {mistake}", node.id())).collect()
 }
 
@@ -39,23 +39,25 @@ fn about_layout(world: &World, node: &Core) -> Option<String> {
     }
 }
 
-fn about_hint(node: &Core, keeper: NodeId, target: NodeId) -> Option<String> {
-    let known = node.node().look().keepers();
-    if known.keeps(keeper, target) {
-        None
-    } else if known.senders_to(target).any(|sender| sender == keeper) {
-        Some(format!("has heard that the hint on {keeper} for {target} is optional"))
-    } else {
-        Some(format!("has not heard that {keeper} keeps a hint for {target}"))
-    }
+fn about_hints(node: &Core, keeper: &Core, key: &[u8]) -> Option<String> {
+    let (known, name) = (node.node().look().keepers(), keeper.id());
+    let mut targets = keeper.hint_targets(key);
+    targets.retain(|&target| !known.keeps(name, target));
+    let is_announced = targets.iter().all(|&target| known.senders_to(target).any(|sender| sender == name));
+    let targets = names(targets.into_iter())?;
+    Some(match is_announced {
+        true => format!("has been told by {name} that no request needs its hints for {targets}"),
+        false => format!("has not heard that {name} keeps a hint for {targets}"),
+    })
 }
 
-fn about_replica(node: &Core, replica: &Core) -> Option<String> {
+fn about_generation(node: &Core, replica: &Core) -> Option<String> {
     let (name, actual) = (replica.id(), replica.sender().generation.count);
-    match node.node().look().view().generation(name) {
-        Some(known) if known.count > actual => {
-            Some(format!("knows {name} as generation {}, but it runs as generation {actual}", known.count))
-        }
-        _ => (!node.is_usable(name)).then(|| format!("does not rely on {name}, which is running")),
-    }
+    let known = node.node().look().view().generation(name)?.count;
+    (known > actual)
+        .then(|| format!("knows {name} as generation {known}, but it runs as generation {actual}"))
+}
+
+fn names(nodes: impl Iterator<Item = NodeId>) -> Option<String> {
+    nodes.map(|node| node.to_string()).reduce(|list, name| format!("{list} and {name}"))
 }

@@ -162,10 +162,14 @@ impl<'a> Explanation<'a> {
     /// Returns the facts that occur only in the nearest passing run, and those that occur only in the failing run.
     fn differing_facts(&self) -> [Vec<&'static str>; 2] {
         let Some(Nearest { ended: passing, .. }) = &self.nearest else { return Default::default() };
-        [(passing, self.ended), (self.ended, passing)].map(|(one, other)| {
+        let mut facts = [(passing, self.ended), (self.ended, passing)].map(|(one, other)| {
             let pairs = one.world.facts().zip(other.world.facts());
-            pairs.filter(|((_, here), (_, there))| *here > 0 && *there == 0).map(|it| it.0.0.name()).collect()
-        })
+            let only = pairs.filter(|((_, here), (_, there))| *here > 0 && *there == 0);
+            only.map(|it| it.0.0.name()).collect::<Vec<_>>()
+        });
+        // The failing run may continue in a copy, whose facts its world does not count.
+        facts[0].retain(|name| !self.rows.iter().any(|row| row.facts.contains(name)));
+        facts
     }
 
     /// Explains each fact that the diagram names, or in which the two runs differ.
