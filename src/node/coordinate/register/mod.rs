@@ -483,6 +483,8 @@ impl Registers {
             if yields { ctx.responses.writes.latest(ballot.node, ctx.now.mono) } else { Duration::ZERO };
         round.rival_needs = trip.saturating_mul(2).min(prompt(ctx.config.consistency.timeout));
         match round.phase {
+            // No rival is at work: an earlier round of this node has left the promise behind.
+            RoundPhase::Repeat(_) if ballot.node == ctx.me() => self.ask_for_promises(key, ctx),
             RoundPhase::Repeat(_) if round.disturbed <= REPEATS_MAX => self.ask(key, RoundPhase::Look, ctx),
             _ if round.disturbed > 1 => self.ask(key, RoundPhase::Pause, ctx),
             _ => self.ask_for_promises(key, ctx),
