@@ -225,7 +225,7 @@ impl Registers {
     /// round.
     fn propose(&mut self, key: &Bytes, base: &Siblings, mut next: Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
-        round.is_confirming = false;
+        (round.is_confirming, round.lacked_copy) = (false, false);
         let ballot = round.ballot;
         self.highest = self.highest.max(ballot.round);
         match base.accepted().filter(|_| next == *base) {
@@ -281,6 +281,7 @@ impl Registers {
         {
             *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
+        round.lacked_copy |= node == ctx.me() && answer != RegisterAnswer::Accepted;
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);
     }
@@ -338,7 +339,8 @@ impl Registers {
         }
     }
 
-    /// Returns whether the votes for a chosen change have to be collected again, because this node has no copy of it.
+    /// Returns whether the votes for a chosen change have to be collected again, because this node had no copy of it
+    /// when the others voted.
     ///
     /// A table repair may have destroyed the first vote and refetched the key before any other replica had the change.
     /// A repair that destroys a vote from the second poll finds the change on the voters of the first.
@@ -350,11 +352,14 @@ impl Registers {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> bool {
+        let mut has_copy = || {
+            round.poll.has_accepted(ctx.me())
+                || replica.store.look_at(key, ctx.disk, |held| held.ballot() == state.ballot()) == Ok(true)
+        };
         round.poll.is_chosen()
-            && !round.poll.has_accepted(ctx.me())
             && !round.is_confirming
             && round.tasks.iter().filter_map(|op| self.tasks.get(op)).any(is_open_change)
-            && replica.store.look_at(key, ctx.disk, |held| held.ballot() == state.ballot()) != Ok(true)
+            && (round.lacked_copy || !has_copy())
     }
 
     /// Resumes the rounds that may have been waiting for the time that a peer has just reported.

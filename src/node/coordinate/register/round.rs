@@ -77,6 +77,8 @@ pub struct Round {
     pub deletes_expired: bool,
     /// Whether a majority has accepted the current proposal, and the round is collecting the votes a second time.
     pub is_confirming: bool,
+    /// Whether this node has failed to store the current proposal at some point.
+    pub lacked_copy: bool,
     /// The records of earlier requests that the tasks evicted when they were last applied.
     pub evicted: EvictionBatch,
     /// The number of times other proposers have outbid the round.
@@ -122,6 +124,7 @@ impl Round {
             outcomes: Vec::new(),
             deletes_expired: false,
             is_confirming: false,
+            lacked_copy: false,
             evicted: EvictionBatch::default(),
             disturbed: 0,
             outbid: RegisterBallot::default(),
