@@ -417,7 +417,7 @@ impl TableRepairTask {
         replica: &'a Replica,
         ctx: &'a Context,
     ) -> impl Iterator<Item = Slot> + 'a {
-        let (me, placement, identity) = (ctx.me(), ctx.placement, &*ctx.identity);
+        let (me, placement, identity) = (ctx.me(), ctx.placement, ctx.identity);
         self.refetch.unknown_slots().filter(move |&slot| {
             placement.is_some_and(|it| it.owns(me, slot)) && replica.completeness.is_readable(slot, identity)
         })

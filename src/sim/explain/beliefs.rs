@@ -8,6 +8,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::ring::placement::Placement;
 use crate::sim::judge::ghost::newest_placement;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
@@ -32,7 +33,7 @@ pub fn mistakes(world: &World, host: usize, key: &[u8]) -> Vec<String> {
 
 fn about_layout(world: &World, node: &Core) -> Option<String> {
     let newest = newest_placement(world)?.id();
-    match node.placement().map(|placement| placement.id()) {
+    match node.placement().map(Placement::id) {
         None => Some("has no layout".into()),
         Some(own) if own.founding != newest.founding => Some("belongs to another cluster".into()),
         Some(own) => (own != newest).then(|| format!("has layout {}, not {}", own.version, newest.version)),
