@@ -179,17 +179,17 @@ fn a_read_waits_for_a_silent_replica_if_no_other_can_satisfy_its_context() {
 #[test]
 fn a_floor_that_no_replica_has_needs_all_replicas_and_a_known_series() {
     let mut table = Table::new(3);
-    let series = table.nodes[&1].look().series();
+    let (cluster, series) = (ClusterId::of_name(CLUSTER), table.nodes[&1].look().series());
     let read = |table: &mut Table, floor| {
         let tag =
-            table.ask(1, strict(get_with("key", &context::seal(CLUSTER, b"key", &Clock::of_floor(floor)))));
+            table.ask(1, strict(get_with("key", &context::seal(cluster, b"key", &Clock::of_floor(floor)))));
         table.advance(Duration::from_secs(3));
         table.replies[&tag].clone()
     };
     let Outcome::Found { context: seen, .. } = read(&mut table, series) else {
         panic!("the read should succeed")
     };
-    assert_eq!(context::open(CLUSTER, b"key", &seen), Ok(Clock::of_floor(series)));
+    assert_eq!(context::open(cluster, b"key", &seen), Ok(Clock::of_floor(series)));
     assert_eq!(read(&mut table, series + 1), Outcome::Rejected(Rejection::Behind));
     table.partition(&[3]);
     assert_eq!(read(&mut table, series), Outcome::Rejected(Rejection::Behind));
