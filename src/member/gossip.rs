@@ -141,6 +141,11 @@ impl SweepProgress {
         self.numbered.max(self.known)
     }
 
+    /// Returns the series of each stage, earliest stage first.
+    pub fn stages(self) -> [u32; 4] {
+        [self.numbered, self.delivered, self.compared, self.known]
+    }
+
     /// Returns the field-wise minimum, that is, the progress that both nodes have made.
     pub fn least(self, other: SweepProgress) -> SweepProgress {
         SweepProgress {

@@ -144,9 +144,9 @@ pub enum Outcome {
     Written { dot: Dot, acks: u8, hints: u8, durable: u8, rounds: u8, context: Bytes, result: i64 },
     /// The request was rejected, and nothing was applied.
     Rejected(Rejection),
-    /// The write may have been applied, or may still be applied later. `acks` is the number of nodes known to have the
-    /// write. `unmet` is the first setting that was not satisfied, and `needed` is the number of nodes it requires.
-    /// `write` contains the write's dot and context, if the replying node knows them.
+    /// The write may have been applied, or may still be applied later. At least `acks` nodes have the write. `unmet` is
+    /// the first setting that was not satisfied, and `needed` is the number of nodes it requires. `write` contains the
+    /// write's dot and context, if the replying node knows them.
     Unknown { acks: u8, needed: u8, unmet: Knob, write: Option<(Dot, Bytes)> },
     /// An [`Alteration::Swap`] replaced the value `old`, and `acks` replicas have the change on disk. The register does
     /// not keep `old`, so the outcome of a retry is [`Outcome::Written`] with a `result` of 1.

@@ -56,6 +56,11 @@ n=3 w=1 zones=2    | ack a=wait, ack c=wait, fail b=impossible    | acks=2 missi
 n=3 w=1 sloppy zones=1 | for x a=, hint x=wait, ack a=met         | acks=1 missing=bc
 n=3 w=2            | excuse c=, ack a=wait, ack b=met             | acks=2 missing=
 n=3 w=3            | excuse c=, ack a=wait, ack b=wait, ack c=met | acks=3 missing=
+n=3 w=2            | ack a=wait, wiped b=wait, ack c=met          | acks=3 missing=
+n=3 w=3            | ack a=wait, wiped b=wait, ack c=met          | acks=3 missing=
+n=3 w=2            | ack a=wait, wiped b=wait, fail c=impossible  | acks=2 missing=c
+n=5 w=local-quorum | ack a=wait, wiped c=wait, ack e=met          | acks=3 missing=bd
+n=5 w=local-quorum pw=4 | ack a=, wiped c=, ack e=, ack b=wait, ack d=met | acks=5 missing=
 n=5 w=local-quorum | ack b=wait, ack d=wait, ack a=wait, ack c=met | acks=4 missing=e
 n=5 w=local-quorum | ack b=wait, ack d=wait, fail a=wait, fail c=impossible | acks=2 missing=ace
 n=5 w=each-quorum  | ack a=wait, ack c=wait, ack e=wait, ack b=wait, ack d=met | acks=5 missing=
@@ -176,6 +181,7 @@ fn write_decisions_match_the_table() {
                 "excuse" => tally.excuse(node(words[1])),
                 "ack" => tally.acked(node(words[1]), Ack::OnDisk),
                 "hold" => tally.acked(node(words[1]), Ack::InMemory),
+                "wiped" => tally.acked(node(words[1]), Ack::OnNewDisk),
                 "hint" => tally.hinted(node(words[1])),
                 "fail" => tally.failed(node(words[1])),
                 other => panic!("unknown event: {other}"),

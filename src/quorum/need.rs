@@ -224,6 +224,11 @@ impl Need {
         self.count() - lacking
     }
 
+    /// Returns the replicas whose responses can count.
+    pub(super) fn members(&self) -> Mask {
+        self.0.iter().flat_map(|one| &one.groups).fold(0, |members, group| members | group.members)
+    }
+
     pub(super) fn met(&self, have: Mask) -> bool {
         self.0.iter().all(|one| one.met(have))
     }

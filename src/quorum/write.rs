@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
-use crate::quorum::need::{Demands, Knob, Mask, Replicas, Shortfall, shortfall};
+use crate::quorum::need::{Demand, Demands, Knob, Mask, Replicas, Shortfall, shortfall};
 
 /// The durability of a write on one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -279,6 +279,12 @@ impl WriteTally {
         self.short(held, durable, &states).is_some() || !self.is_known(held, durable, &states)
     }
 
+    /// Returns whether PW needs one of the replicas that are `down`.
+    pub fn pw_needs(&self, down: &[NodeId]) -> bool {
+        let rest = self.trusted(self.replicas.mask(|node| !down.contains(&node)) & !self.failed, Knob::Pw);
+        self.demands.iter().any(|demand| demand.knob == Knob::Pw && !demand.need.met(rest))
+    }
+
     /// Returns whether the other replicas can meet the demands without a stand-in for `node`.
     pub fn can_spare(&self, node: NodeId) -> bool {
         let rest = self.replicas.all() & !self.replicas.bit(node);
@@ -342,11 +348,11 @@ impl WriteTally {
         }
     }
 
-    /// Returns the `counted` replicas that a strict quorum may rely on.
-    fn trusted(&self, counted: Mask) -> Mask {
+    /// Returns the `counted` replicas on which the strict quorum of `knob` may rely.
+    fn trusted(&self, counted: Mask, knob: Knob) -> Mask {
         let forgetful = self.held & !self.intact;
-        let is_partial = || self.nodes(!counted).any(|node| self.seat_counts(node));
-        if forgetful != 0 && is_partial() { counted & !forgetful } else { counted }
+        let is_partial = |demand: &Demand| demand.knob == knob && demand.need.members() & !counted != 0;
+        if forgetful != 0 && self.demands.iter().any(is_partial) { counted & !forgetful } else { counted }
     }
 
     fn short(&self, held: Mask, durable: Mask, states: &[HintState]) -> Option<Shortfall> {
@@ -354,7 +360,7 @@ impl WriteTally {
         shortfall(&self.demands, |knob| match knob {
             Knob::Dw => durable,
             Knob::W if self.counting.sloppy => counted | seats,
-            Knob::W | Knob::Pw => self.trusted(counted),
+            Knob::W | Knob::Pw => self.trusted(counted, knob),
             _ => counted,
         })
     }

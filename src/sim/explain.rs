@@ -27,6 +27,7 @@ pub mod narrative;
 pub mod needed;
 pub mod outage;
 pub mod record;
+mod stalls;
 pub mod trial;
 pub mod watched;
 pub mod words;

@@ -477,6 +477,52 @@ fn an_explanation_tells_what_a_coordinator_has_not_heard() {
     assert_eq!(story.matches("(n1 has not heard that n3 keeps a hint for n2)").count(), 1, "{story}");
 }
 
+/// Returns the explanation of a run with `fault`, in which a key is deleted after 3 s and read after 11 s.
+fn explain_a_late_read(name: &str, fault: &str) -> Value {
+    let folder = Folder::new(name);
+    let path = folder.0.join("run.toml");
+    let scenario = format!(
+        "cluster = {{ nodes = 3, sweep_every = '1s', gossip_every = '100ms', exchange_every = '200ms' }}\n\
+        run.duration = '12s'\nexpect.latency.get.max = '1us'\nfault = [{fault}]\nclients.operations = [\n\
+        {{ at = '3100ms', client = 0, op = 'del', key = 'k7', node = 'n1' }},\n\
+        {{ at = '11s', client = 0, op = 'get', key = 'k7', node = 'n1' }}]"
+    );
+    fs::write(&path, scenario).expect("a file");
+    json(&kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1", "--json", "--time", "1ms"]))
+}
+
+#[test]
+fn an_explanation_tells_why_a_sweep_stands_still() {
+    let stalls = |fault: &str| explain_a_late_read("explain-stalls", fault)["stalls"].to_string();
+    let loss = |span, kind| {
+        format!(
+            "{{ loss = {{ at = '3s', for = '{span}', to = ['n2'], share = '100%', only = ['{kind}'] }} }}"
+        )
+    };
+    assert_eq!(stalls(&loss("4s", "store")), "[]", "that stall has ended");
+    for (fault, reason) in [
+        ("{ crash = { at = '3s', node = 'n2' } }".into(), "it is waiting for n2."),
+        (loss("9s", "store"), "it has not delivered its hints for n2."),
+        (loss("9s", "exchange"), "its data matches that of n1 n3."),
+    ] {
+        let told = stalls(&fault);
+        assert!(told.contains(reason), "{told}");
+    }
+}
+
+#[test]
+fn an_explanation_tells_of_wrong_suspicions_and_generations() {
+    let wiped = "{ crash = { at = '4s', for = '100ms', node = 'n2', on = 'now' } }, \
+        { partition = { at = '9s', for = '3s', groups = [['n2']] } }, { wipe = { at = '10s', for = '10ms', node = 'n2' } }";
+    for (fault, mistake) in [
+        ("{ partition = { at = '3s', for = '9s', groups = [['n3']] } }", "n1 wrongly believes n3 to be down"),
+        (wiped, "n1 knows n2 as generation 2, but it runs as generation 1"),
+    ] {
+        let rows = explain_a_late_read("explain-mistakes", fault)["rows"].to_string();
+        assert!(rows.contains(mistake), "{rows}");
+    }
+}
+
 #[test]
 fn an_explanation_tells_that_a_node_has_taken_the_address_of_another() {
     let path = concat!(

@@ -134,6 +134,11 @@ impl Comparison {
         self.on_agreed(from, groups, now);
     }
 
+    /// Returns the replicas whose data may still differ.
+    pub fn left(&self) -> impl Iterator<Item = NodeId> {
+        self.left.keys().copied()
+    }
+
     /// Returns whether this node is fetching the slots that differ.
     pub fn fetches(&self) -> bool {
         self.fetch.is_some()

@@ -25,6 +25,7 @@ pub mod comparison;
 pub mod damage_age;
 pub mod deliveries;
 pub mod forecast;
+pub mod holdup;
 pub mod late_frames;
 pub mod leavers;
 pub mod left_out;

@@ -44,6 +44,7 @@ use crate::member::view::ClusterView;
 use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::identity::Identity;
 use crate::node::repair::comparison::Comparison;
 use crate::node::repair::leavers::Leavers;
 use crate::node::replica::floor::Floor;
@@ -232,7 +233,7 @@ impl Sweep {
         {
             self.progress.delivered = least.numbered;
         }
-        if least.delivered > self.progress.compared && is_whole(placement, replica, ctx) {
+        if least.delivered > self.progress.compared && is_whole(placement, replica, ctx.identity) {
             self.compare(least.delivered, placement, replica, ctx);
         }
         if least.compared > self.progress.known && ctx.identity.loss().is_none() {
@@ -341,7 +342,7 @@ impl Sweep {
             return;
         };
         let is_due = series > self.progress.compared && series == self.progress.delivered;
-        if is_due && is_whole(placement, replica, ctx) {
+        if is_due && is_whole(placement, replica, ctx.identity) {
             self.comparison(series, placement, replica, ctx).on_matched(from, groups, replica, ctx.now.mono);
         }
     }
@@ -429,7 +430,7 @@ fn due_removal(replica: &mut Replica, ctx: &mut Context) -> (u32, WallTime) {
 
 /// Returns the nodes that may hold or send older writes: the members, any other nodes that are up, and the leavers that
 /// may have hints. A node can appear twice.
-fn participants(
+pub(super) fn participants(
     placement: &Placement,
     leavers: &Leavers,
     view: &ClusterView,
@@ -451,8 +452,8 @@ pub fn laggards(
     let nodes: SortedMap<_, _> =
         participants(placement, leavers, view).map(|node| (node, view.standing(node).sweep)).collect();
     let newest = nodes.values().map(|progress| progress.numbered).max().unwrap_or(0);
-    let stages_left = |&SweepProgress { numbered, delivered, compared, known }: &SweepProgress| {
-        [numbered, delivered, compared, known].into_iter().skip_while(|&series| series >= newest).count()
+    let stages_left = |progress: &SweepProgress| {
+        progress.stages().into_iter().skip_while(|&series| series >= newest).count()
     };
     let most = nodes.values().map(stages_left).max().unwrap_or(0);
     let is_impaired = |node| !is_usable(node) || !view.standing(node).load.has_space();
@@ -468,10 +469,10 @@ pub fn laggards(
 /// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.) The
 /// Merkle trees must also cover all of the node's data: if they omitted a key, they would match the trees of a replica
 /// that lacks the key, and that replica would then treat the key as deleted.
-fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
-    let is_former = placement.member(ctx.me()).is_none();
+pub(super) fn is_whole(placement: &Placement, replica: &Replica, me: &Identity) -> bool {
+    let is_former = placement.member(me.node).is_none();
     let Some(forest) = replica.store.exact_forest() else { return false };
-    ctx.identity.loss().is_none() && (is_former || forest.slots().all(|slot| placement.owns(ctx.me(), slot)))
+    me.loss().is_none() && (is_former || forest.slots().all(|slot| placement.owns(me.node, slot)))
 }
 
 /// Returns up to `max` keys from the index of deleted keys, starting at the engine key in `from`.
@@ -565,9 +566,9 @@ mod tests {
     fn a_node_compares_its_data_only_once_the_repaired_keys_are_back_in_its_trees() {
         Bench::new(3).act(|replica, ctx| {
             let placement = ctx.placement.expect("the cluster has formed");
-            assert!(is_whole(placement, replica, ctx));
+            assert!(is_whole(placement, replica, ctx.identity));
             replica.store.awaits_recount = true;
-            assert!(!is_whole(placement, replica, ctx));
+            assert!(!is_whole(placement, replica, ctx.identity));
         });
     }
 

@@ -13,6 +13,7 @@ use crate::base::time::Instant;
 use crate::node::cluster::plan::{Order, Orders, has_only_copy};
 use crate::node::input::Input;
 use crate::node::look::Look;
+use crate::node::repair::holdup::Holdup;
 use crate::node::restoring::is_rebuilding;
 use crate::node::status::{MemberStatus, Status};
 use crate::real::host::orders::{self, Change};
@@ -104,9 +105,15 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "changed_members": names(&look.changed_members()),
         "clock_error_ms": status.clock_error_millis,
         "sweep_waits_for": names(&look.sweep_waits_for()),
+        "sweep_holdup": own_holdup(look),
         "sweep_wait_seconds": status.sweep_wait.span.as_millis() / 1000,
         "sweep_overdue": status.sweep_wait.warnings > 0,
     })
+}
+
+/// Returns why this node holds up the sweep of deleted keys, unless it only waits for other nodes.
+fn own_holdup(look: Look) -> Option<String> {
+    look.sweep_holdup().filter(|it| !matches!(it, Holdup::Peers(_))).map(|it| it.to_string())
 }
 
 fn describe_member(member: &MemberStatus, me: NodeId, look: Look) -> Value {

@@ -226,10 +226,8 @@ pub fn error(outcome: &Outcome) -> String {
             let context = write.as_ref().map_or_else(String::new, |(_, token)| {
                 format!("; context {}", String::from_utf8_lossy(token))
             });
-            // During a layout change, a write needs its acknowledgements from each of several replica sets.
-            let place = if acks >= needed { ", but not from each replica set" } else { "" };
             format!(
-                "UNKNOWN {acks} of {needed} acknowledgements for {unmet}{place}: \
+                "UNKNOWN {acks} of {needed} acknowledgements for {unmet}: \
                  the write{name} may have been applied, or may still be applied{context}"
             )
         }

@@ -53,6 +53,8 @@ pub struct Explanation<'a> {
     copy: Option<(u64, Vec<String>)>,
     /// The frames that nodes receive while the cluster fails to recover.
     last_frames: Option<String>,
+    /// The sweeps that stand still at the time of the failure.
+    stalls: Vec<String>,
     /// The nearest passing run. Its rows start at the changed event.
     nearest: Option<Nearest>,
 }
@@ -73,7 +75,7 @@ impl<'a> Explanation<'a> {
         let losses =
             outage.iter().zip(&finding).flat_map(|(outage, finding)| outage.losses(finding)).collect();
         let end = end.filter(|_| outage.is_none());
-        let (Recorder { mut rows, causes, .. }, copy) = match outage {
+        let (Recorder { mut rows, causes, stalls, .. }, copy) = match outage {
             Some(Outage { after, commands, recorder }) => (recorder, Some((after, commands))),
             None => {
                 let healed = ended.failed_in_copy().then_some("calm");
@@ -126,6 +128,7 @@ impl<'a> Explanation<'a> {
             needed,
             copy,
             last_frames,
+            stalls: stalls.describe(end),
             nearest,
         })
     }
@@ -210,6 +213,7 @@ impl<'a> Explanation<'a> {
             ("setting", wrap::beside("  ", &self.premises(), width)),
             ("story", story.collect()),
             ("what happened", diagram.text(width)),
+            ("sweeps", self.stalls.iter().map(|line| wrap::beside("  ", line, width)).collect()),
             ("in the end", self.stuck().iter().map(|line| wrap::beside("  ", line, width)).collect()),
             (
                 "facts in brackets",
@@ -251,6 +255,7 @@ impl<'a> Explanation<'a> {
             glossary => self.glossary(),
             causes => causes(&self.needed),
             last_frames => self.last_frames.clone(),
+            stalls => self.stalls.clone(),
             legend => legend(&shown).collect::<Vec<_>>(),
             nearest => self.way_out(),
             passing => passing,
@@ -274,6 +279,7 @@ impl<'a> Explanation<'a> {
             "copied_after": self.copy.as_ref().map(|(after, _)| after),
             "copied_with": self.copy.as_ref().map(|(_, commands)| commands),
             "stuck": self.stuck(),
+            "stalls": self.stalls,
             "glossary": self.glossary(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {

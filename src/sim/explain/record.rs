@@ -11,6 +11,7 @@ use super::awaited::Awaited;
 use super::beliefs;
 use super::causes::Causes;
 use super::moves::Moves;
+use super::stalls::Stalls;
 use super::watched::Watched;
 use super::words;
 use crate::base::bytes::Bytes;
@@ -200,6 +201,7 @@ pub struct Recorder {
     down: SortedMap<usize, SortedSet<NodeId>>,
     moves: Moves,
     awaited: Awaited,
+    pub(super) stalls: Stalls,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -218,6 +220,7 @@ impl Recorder {
         self.note_facts(world);
         self.note_convictions(world);
         self.note_actions(world);
+        self.stalls.note(world);
         self.causes.note(world);
         let row = self.next(world);
         self.rows.extend(row);

@@ -17,6 +17,7 @@
 //! [`quorum::register`]: crate::quorum::register
 
 pub mod change;
+mod confirmation;
 pub mod evictions;
 pub mod hand;
 pub mod round;
@@ -151,7 +152,7 @@ impl Registers {
         self.questions.remove(&round.question);
         ctx.end_wait(round.question, round.late);
         (round.question, round.asked) = (ctx.begin_question(), ctx.now.mono);
-        (round.phase, round.poll) = (phase, poll);
+        (round.phase, round.poll, round.is_confirming, round.lacked_copy) = (phase, poll, false, false);
         self.questions.insert(round.question, key.clone());
         let slot = slot_of(key);
         let patience = match round.phase {
@@ -225,7 +226,6 @@ impl Registers {
     /// round.
     fn propose(&mut self, key: &Bytes, base: &Siblings, mut next: Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
-        (round.is_confirming, round.lacked_copy) = (false, false);
         let ballot = round.ballot;
         self.highest = self.highest.max(ballot.round);
         match base.accepted().filter(|_| next == *base) {
@@ -281,7 +281,8 @@ impl Registers {
         {
             *is_vote &= ctx.placement.is_some_and(|placement| !placement.gains(node, slot_of(&key)));
         }
-        round.lacked_copy |= node == ctx.me() && answer != RegisterAnswer::Accepted;
+        round.lacked_copy |=
+            node == ctx.me() && matches!(answer, RegisterAnswer::Unable | RegisterAnswer::Refused(_));
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);
     }
@@ -292,6 +293,10 @@ impl Registers {
         // After a refusal, the round retries with a higher ballot instead of waiting for an overdue replica.
         if let Some(ballot) = round.poll.outbid(|node| !is_late && ctx.responds(node)) {
             return self.disturbed(key, ballot, ctx);
+        }
+        if self.must_confirm(key, round, &mut replica.store, ctx) {
+            self.ask(key, round.phase.clone(), ctx);
+            return self.rounds.get_mut(key).into_iter().for_each(|round| round.is_confirming = true);
         }
         match &round.phase {
             RoundPhase::Look => match round.poll.agreed() {
@@ -318,11 +323,6 @@ impl Registers {
                     self.promised(key, &newest, replica, ctx);
                 }
             }
-            RoundPhase::Accept(state) if self.must_confirm(key, round, state, replica, ctx) => {
-                let phase = round.phase.clone();
-                self.rounds.get_mut(key).into_iter().for_each(|round| round.is_confirming = true);
-                self.ask(key, phase, ctx);
-            }
             RoundPhase::Accept(state) if round.poll.is_chosen() => {
                 let (state, replicas) = (state.clone(), round.poll.acks());
                 self.evictions.keep(key, &round.evicted, ctx.now.wall);
@@ -337,29 +337,6 @@ impl Registers {
             }
             RoundPhase::Repeat(_) | RoundPhase::Accept(_) | RoundPhase::Pause => {}
         }
-    }
-
-    /// Returns whether the votes for a chosen change have to be collected again, because this node had no copy of it
-    /// when the others voted.
-    ///
-    /// A table repair may have destroyed the first vote and refetched the key before any other replica had the change.
-    /// A repair that destroys a vote from the second poll finds the change on the voters of the first.
-    fn must_confirm(
-        &self,
-        key: &Bytes,
-        round: &Round,
-        state: &Siblings,
-        replica: &mut Replica,
-        ctx: &mut Context,
-    ) -> bool {
-        let mut has_copy = || {
-            round.poll.has_accepted(ctx.me())
-                || replica.store.look_at(key, ctx.disk, |held| held.ballot() == state.ballot()) == Ok(true)
-        };
-        round.poll.is_chosen()
-            && !round.is_confirming
-            && round.tasks.iter().filter_map(|op| self.tasks.get(op)).any(is_open_change)
-            && (round.lacked_copy || !has_copy())
     }
 
     /// Resumes the rounds that may have been waiting for the time that a peer has just reported.
@@ -476,8 +453,16 @@ impl Registers {
         self.rounds.get(key).is_some_and(|round| round.tasks.iter().any(|op| self.tasks.contains_key(op)))
     }
 
+    /// Returns whether a task of a register's current round has used up a good part of its timeout.
+    fn is_short_of_time(&self, key: &Bytes, ctx: &Context) -> bool {
+        let ops = self.rounds.get(key).into_iter().flat_map(|round| &round.tasks);
+        let mut tasks = ops.filter_map(|op| self.tasks.get(op));
+        tasks.any(|task| ctx.now.mono.since(task.started) > prompt(task.deadline.since(task.started)))
+    }
+
     /// Resumes a round that another proposer has outbid.
     fn disturbed(&mut self, key: &Bytes, ballot: RegisterBallot, ctx: &mut Context) {
+        let is_short_of_time = self.is_short_of_time(key, ctx);
         let Some(round) = self.rounds.get_mut(key) else { return };
         ctx.fact(Fact::RegisterOutbid);
         let has_leapt = ballot.round.saturating_sub(round.ballot.round) > LEAP / 2;
@@ -490,6 +475,8 @@ impl Registers {
         match round.phase {
             // No rival is at work: an earlier round of this node has left the promise behind.
             RoundPhase::Repeat(_) if ballot.node == ctx.me() => self.ask_for_promises(key, ctx),
+            // The promise may be a fence, or its rival may have given up. Further looks would leave no time to compete.
+            RoundPhase::Repeat(_) if is_short_of_time => self.ask_for_promises(key, ctx),
             RoundPhase::Repeat(_) if round.disturbed <= REPEATS_MAX => self.ask(key, RoundPhase::Look, ctx),
             _ if round.disturbed > 1 => self.ask(key, RoundPhase::Pause, ctx),
             _ => self.ask_for_promises(key, ctx),

@@ -75,9 +75,9 @@ pub struct Round {
     pub outcomes: Vec<(OpId, Outcome)>,
     /// Whether the tasks were last applied to an expired value. A round may apply its tasks several times.
     pub deletes_expired: bool,
-    /// Whether a majority has accepted the current proposal, and the round is collecting the votes a second time.
+    /// Whether the round is collecting a majority's answers a second time.
     pub is_confirming: bool,
-    /// Whether this node has failed to store the current proposal at some point.
+    /// Whether this node has refused the current query or has been unable to answer it at some point.
     pub lacked_copy: bool,
     /// The records of earlier requests that the tasks evicted when they were last applied.
     pub evicted: EvictionBatch,

@@ -179,10 +179,12 @@ impl WriteOp {
         // A new replica has forgotten nothing: the write also needs a quorum of the old ones.
         let ack = if ack == Ack::OnNewDisk && ctx.gains(node, self.slot) { Ack::OnDisk } else { ack };
         self.tally.acked(node, ack);
-        if ack == Ack::OnNewDisk && !self.consistency.sloppy {
+        if ack == Ack::OnNewDisk {
             // The write may now need every replica, and must not wait out its timeout for one that is down.
             let down: PerReplica<NodeId> = self.tally.waits_for().filter(|&it| !ctx.usable(it)).collect();
-            down.into_iter().for_each(|it| self.tally.failed(it));
+            if !self.consistency.sloppy || self.tally.pw_needs(&down) {
+                down.into_iter().for_each(|it| self.tally.failed(it));
+            }
         }
     }
 
@@ -266,10 +268,8 @@ impl WriteOp {
     pub fn unknown(&self, cluster: ClusterId) -> Outcome {
         let acks = self.tally.acks();
         let (unmet, acks, needed) = match self.tally.shortfall() {
-            // A replica that has lost its disk may have the write and yet not count.
-            Some(short) if short.knob == Knob::W && acks >= short.needed => {
-                (Knob::W, short.have, short.needed)
-            }
+            // A node may have the write and yet not count, such as a stand-in or a replica that has lost its disk.
+            Some(short) if acks >= short.needed => (short.knob, short.have, short.needed),
             Some(short) => (short.knob, acks, short.needed),
             // The write is not on its coordinator's disk yet.
             None => (Knob::W, acks, acks + 1),

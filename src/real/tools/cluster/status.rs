@@ -209,13 +209,18 @@ mod tests {
         let troubled = serde_json::json!({
             "layout": 2, "hot_slots": [5, 9], "scaling_paused_seconds": 600,
             "sweep_waits_for": ["n3"], "sweep_wait_seconds": 90_000, "sweep_overdue": true,
+            "sweep_holdup": "it has a damaged table",
         });
         for part in ["hot slots", "paused", "sweep"] {
             assert!(!status(&calm).contains(part), "{part}");
         }
-        for part in
-            ["hot slots: 5 9", "another 10 min", "for n3\nWARNING: the sweep has been waiting for 25 hours"]
-        {
+        for part in [
+            "hot slots: 5 9",
+            "another 10 min",
+            "for n3\n",
+            "because it has a damaged table\n",
+            "has been waiting for 25 hours",
+        ] {
             assert!(status(&troubled).contains(part), "{part}");
         }
     }

@@ -33,6 +33,8 @@ pub struct Losses {
     checked: SortedMap<NodeId, Generation>,
     /// For each host and peer, the last generation of the peer to which the host has replied.
     greeted: SortedMap<(usize, NodeId), Generation>,
+    /// For each host and peer, the generation of the mark that the host last returned, and that of its recipient.
+    returned: SortedMap<(usize, NodeId), (Generation, Generation)>,
 }
 
 impl Losses {
@@ -101,8 +103,9 @@ impl Losses {
         if host_of(asker.node) != Some(to) || node.world.observations().iter().any(rules_out_a_mark) {
             return None;
         }
-        let is_first =
-            self.greeted.insert((node.host, asker.node), asker.generation) != Some(asker.generation);
+        let pair = (node.host, asker.node);
+        self.returned.extend(testimony.earlier.map(|mark| (pair, (mark.generation, asker.generation))));
+        let is_first = self.greeted.insert(pair, asker.generation) != Some(asker.generation);
         let is_due = is_first
             && asker.generation.count > 1
             && testimony.earlier.is_none()
@@ -114,7 +117,10 @@ impl Losses {
         let mark = node.after_kill()?.mark(asker.node)?;
         // A new disk or an old copy repeats generation numbers. Once another generation has checked the mark, the node
         // drops it from memory only, and a former member sends no new mark to replace the one on disk.
-        let has_checked = |it: &Generation| it.count >= mark.generation.count && *it != mark.generation;
+        let has_checked = |&it: &Generation| {
+            it.count >= mark.generation.count && it != mark.generation
+                || self.returned.get(&pair) == Some(&(mark.generation, it))
+        };
         if self.checked.get(&asker.node).is_some_and(has_checked) {
             return None;
         }
