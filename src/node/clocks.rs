@@ -46,6 +46,11 @@ impl TimeQuestion {
         TimeQuestion { run: view.own_news().card.generation, asked: now.mono.since(Instant::ZERO) }
     }
 
+    /// Returns whether this node has asked the question in its present run.
+    pub fn is_current(&self, view: &ClusterView) -> bool {
+        self.run == view.own_news().card.generation
+    }
+
     /// Returns when the question was asked, by the asker's monotonic clock.
     pub fn asked(&self) -> Instant {
         Instant(self.asked.0)
@@ -188,7 +193,7 @@ impl PeerClocks {
     ) {
         let asked = question.asked();
         let is_old = self.replies.iter().any(|reply| reply.from == from && reply.asked >= asked);
-        if question.run == view.own_news().card.generation && asked <= now.mono && !is_old {
+        if question.is_current(view) && asked <= now.mono && !is_old {
             let shares_host = |node| {
                 view.card(node)
                     .zip(view.card(from))

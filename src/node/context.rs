@@ -388,18 +388,37 @@ impl<'a> Context<'a> {
 
     /// Returns whether `node` is a member in another zone.
     pub fn is_remote(&self, node: NodeId) -> bool {
-        self.placement.and_then(|it| it.member(node)).is_some_and(|member| member.site.zone != *self.zone())
+        self.remote_zone(node).is_some()
     }
 
-    /// Returns how long to wait for the replicas of `slot`: the `usual` time, or longer if slow disks, distant zones
-    /// or queues require it. Otherwise, stand-ins would keep replacing healthy replicas, and reads would miss writes.
+    fn remote_zone(&self, node: NodeId) -> Option<&'a Zone> {
+        Some(&self.placement?.member(node)?.site.zone).filter(|&zone| zone != self.zone())
+    }
+
+    /// Records that `node` has answered a question that this node asked at `asked`.
+    pub fn note_round_trip(&mut self, node: NodeId, asked: Instant) {
+        // No time seems to pass while the clock is frozen.
+        let took = Duration(self.now.mono.since(asked).0.saturating_sub(self.waited.0));
+        let zone = self.remote_zone(node).or(self.view.card(node).map(|card| &card.site.zone));
+        if let Some(zone) = zone.filter(|&zone| took > Duration::ZERO && zone != self.zone()) {
+            self.responses.distances.note(zone, took, self.now.mono);
+        }
+    }
+
+    /// Returns how long to wait for the replicas of `slot`, their stand-ins and the keepers of their hints: the `usual`
+    /// time, or longer if slow disks, distant zones or queues require it. Otherwise, stand-ins would keep replacing
+    /// healthy replicas, and reads would miss writes.
     pub fn patience(&self, slot: Slot, usual: Duration) -> Duration {
         let Some(placement) = self.placement else { return usual };
-        let remote = placement
-            .replicas(slot)
-            .iter()
-            .copied()
-            .filter(|&node| self.is_remote(node) && self.usable(node));
+        let (replicas, known) = (placement.replicas(slot), self.view.keepers());
+        let absent = replicas.iter().filter(|&&node| !self.responds(node)).count();
+        let stand_ins =
+            (absent > 0).then(|| placement.fallbacks(slot).filter(|&it| self.usable(it)).take(absent));
+        let keepers =
+            replicas.iter().flat_map(|&node| known.of_one(node).take(self.config.limits.keepers_asked));
+        let nodes = replicas.iter().copied().chain(stand_ins.into_iter().flatten()).chain(keepers);
+        let remote =
+            nodes.filter_map(|node| Some((node, self.remote_zone(node)?))).filter(|it| self.usable(it.0));
         let timeout = self.config.consistency.timeout;
         usual.max(self.queueing().min(prompt(timeout))).max(self.responses.least_patience(remote, timeout))
     }

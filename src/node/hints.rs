@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::limits::PerReplica;
 use crate::base::sorted::SortedMap;
@@ -383,7 +383,7 @@ impl Hints {
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target)
         {
-            let Some(to) = heirs(target, &key, placement, ctx) else {
+            let Some(mut to) = heirs(target, &key, placement, ctx) else {
                 self.index.failed(target, &key, version);
                 skips -= 1;
                 ctx.out.facts.extend((skips == 0 && kept > skips_max).then_some(Fact::HintsSkipped));
@@ -401,6 +401,13 @@ impl Hints {
             }
             if to[..] != [target] {
                 ctx.fact(Fact::HintRerouted);
+            }
+            if to[..] == [target]
+                && placement.history().is_joining(target)
+                && self.index.is_needed(target, &key)
+            {
+                // An abort may abandon a joining node's data. If it was a member before, the hint may be the only copy.
+                to.extend(lasting_replica(slot_of(&key), placement, ctx));
             }
             let (sent, bytes) = (ctx.now.mono, key.len() + siblings.value_bytes());
             let deadline = sent + self.patience(target, bytes, ctx);
@@ -584,6 +591,13 @@ fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> O
     }
     let usable: PerReplica<NodeId> = kept.clone().filter(|&node| ctx.usable(node)).collect();
     (2 * usable.len() > kept.count() && successor.is_none_or(|node| ctx.usable(node))).then_some(usable)
+}
+
+/// Returns a responsive replica that keeps `slot` whether the current change ends or is aborted, and has space left.
+fn lasting_replica(slot: Slot, placement: &Placement, ctx: &Context) -> Option<NodeId> {
+    let lasts = |node| placement.keeps(node, slot) && !placement.gains(node, slot);
+    let accepts = |node| ctx.responds(node) && ctx.view.standing(node).load.has_space();
+    placement.replicas(slot).iter().copied().find(|&node| lasts(node) && accepts(node))
 }
 
 fn affects_hints(damage: &[Suspect]) -> bool {

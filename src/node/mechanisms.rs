@@ -187,6 +187,9 @@ impl Mechanisms {
 
     /// Handles a peer's reply to a request for the time.
     pub fn on_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime, ctx: &mut Context) {
+        if question.is_current(ctx.view) {
+            ctx.note_round_trip(from, question.asked());
+        }
         ctx.clocks.hear(from, question, wall, ctx.view, ctx.uncorrected);
         ctx.clocks.vote(ctx.view, ctx.config, ctx.uncorrected);
         ctx.now = ctx.clocks.corrected(ctx.uncorrected);

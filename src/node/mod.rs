@@ -28,6 +28,7 @@ pub mod consistency;
 pub mod context;
 pub mod coordinate;
 pub mod dissolve;
+pub mod distances;
 pub mod duplicate;
 pub mod errand;
 pub mod expiry;

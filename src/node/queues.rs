@@ -67,6 +67,11 @@ impl Queues {
         queue.newest = queue.newest.max(Some(op));
     }
 
+    /// Returns when the query of `op` was sent to `node`, if that query is being timed.
+    pub fn sent(&self, node: NodeId, op: OpId) -> Option<Instant> {
+        self.0.get(&node)?.timed.filter(|&(timed, _)| timed == op).map(|(_, sent)| sent)
+    }
+
     /// Records a reply that has `waited` in this node's own queue.
     pub fn note_reply(&mut self, node: NodeId, op: OpId, waited: Duration, now: Instant) {
         let Some(queue) = self.0.get_mut(&node) else { return };

@@ -19,12 +19,13 @@
 
 use alloc::vec::Vec;
 
-use crate::base::id::{Generation, NodeId, OpId};
+use crate::base::id::{Generation, NodeId, OpId, Zone};
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::member::view::ClusterView;
 use crate::node::config::Config;
 use crate::node::congestion::Congestion;
+use crate::node::distances::Distances;
 use crate::node::idle_links::IdleLinks;
 use crate::node::pace::Pace;
 use crate::node::queues::Queues;
@@ -70,6 +71,7 @@ pub struct Responses {
     pub reads: Pace,
     pub writes: Pace,
     pub queues: Queues,
+    pub distances: Distances,
     pub resends: Resends,
     pub idle: IdleLinks,
     pub congestion: Congestion,
@@ -107,6 +109,7 @@ impl Default for Responses {
             reads: Pace::default(),
             writes: Pace::default(),
             queues: Queues::default(),
+            distances: Distances::default(),
             resends: Resends::default(),
             idle: IdleLinks::default(),
             congestion: Congestion::default(),
@@ -170,11 +173,15 @@ impl Responses {
             if usual == 0 { took } else { Duration(took.0.clamp(usual - step, usual.saturating_add(step))) };
     }
 
-    /// Returns the time that healthy replicas may need, of which the `remote` ones are in other zones. The median
+    /// Returns the time that healthy nodes may need, of which the `remote` ones are in the given other zones. The median
     /// response time does not show it: only some reads wait for a sync, or take a second round trip for a full copy.
-    pub fn least_patience(&self, remote: impl Iterator<Item = NodeId>, timeout: Duration) -> Duration {
+    pub fn least_patience<'a>(
+        &self,
+        remote: impl Iterator<Item = (NodeId, &'a Zone)>,
+        timeout: Duration,
+    ) -> Duration {
         let network = remote
-            .map(|node| self.distance(node).unwrap_or(DISTANCE_UNKNOWN))
+            .map(|(node, zone)| self.distance(node).unwrap_or(DISTANCE_UNKNOWN).max(self.distances.of(zone)))
             .max()
             .unwrap_or_default()
             .saturating_mul(ROUND_TRIPS);
@@ -378,9 +385,12 @@ mod tests {
     fn patience_allows_for_slow_disks_and_distant_zones_but_not_for_a_single_stall() {
         let (mut responses, millis) = (Responses::default(), Duration::from_millis);
         responses.reads.note(NodeId(2), Instant::ZERO, Instant::ZERO + millis(70));
+        let zone = Zone("far".into());
         let mut after = |sync, remote: Option<NodeId>, timeout| {
             responses.note_sync(millis(sync));
-            responses.least_patience(remote.into_iter(), millis(timeout)).as_millis()
+            responses
+                .least_patience(remote.into_iter().map(|node| (node, &zone)), millis(timeout))
+                .as_millis()
         };
         assert_eq!([16, 9000, 0].map(|sync| after(sync, None, 2000)), [96, 108, 94]);
         assert_eq!([2000, 300].map(|timeout| after(16, Some(NodeId(2)), timeout)), [306, 100]);

@@ -210,8 +210,8 @@ impl Cache {
     }
 
     /// Returns a table's filter, if it is cached.
-    pub fn filter(&self, table: u64) -> Option<&[u8]> {
-        self.tables.get(&table)?.filter.as_deref()
+    pub fn filter(&self, table: u64) -> Option<&Bytes> {
+        self.tables.get(&table)?.filter.as_ref()
     }
 
     /// Caches a table's filter until the table is removed. The table's footer must already be cached. Returns false if

@@ -283,6 +283,9 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
+        if let Some(sent) = ctx.responses.queues.sent(from, op) {
+            ctx.note_round_trip(from, sent);
+        }
         ctx.responses.queues.note_reply(from, op, ctx.waited, ctx.now.mono);
         if self.reads.began(op) {
             self.reads.on_fetched(op, from, held, replica, ctx);

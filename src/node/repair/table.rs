@@ -56,6 +56,7 @@ use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
+use crate::ring::token::slot_of;
 use crate::storage::{Position, RepairError, Suspect};
 
 /// The table repair in progress, if any.
@@ -69,8 +70,8 @@ pub struct TableRepair {
     renewed_for: Option<u64>,
     /// Whether the damage includes read errors, which may be transient.
     may_pass: bool,
-    /// The table whose sources have reported read errors of their own, and the time of the first report.
-    source_errors: Option<(u64, Instant)>,
+    /// The table whose sources have reported read errors of their own, and the times of the first and last reports.
+    source_errors: Option<(u64, Instant, Instant)>,
     pub(in crate::node) reindex: Reindex,
 }
 
@@ -154,7 +155,8 @@ impl TableRepair {
     /// Returns whether `job` still waits for read errors to pass, because they may hide the last copy of a write.
     fn outwaits_errors(&self, job: &TableRepairTask, replica: &Replica, ctx: &Context) -> bool {
         let (now, patience) = (ctx.now.mono, Duration::from_millis(ctx.config.limits.read_errors_millis));
-        let is_recent = self.source_errors.is_some_and(|(_, since)| now.since(since) < patience);
+        // A report may be old, because the repair has had to wait for another source. The errors may be long over.
+        let is_recent = self.source_errors.is_some_and(|(_, first, last)| last.since(first) < patience);
         let is_patient = self.age.of(job.suspect.table, now) < READ_ERRORS_PASS;
         is_recent && job.unknown_slots(replica, ctx).next().is_some()
             || is_patient && self.may_pass && job.may_hold_last_copy(ctx)
@@ -199,12 +201,14 @@ impl TableRepair {
     }
 
     /// Handles a page that this repair [has asked](TableRepair::has_asked) for, and requests the next one.
-    pub fn on_content(&mut self, from: NodeId, content: Content, floor: PageFloor, ctx: &mut Context) {
+    pub fn on_content(&mut self, from: NodeId, mut content: Content, floor: PageFloor, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
+        content.entries.retain(|(key, _)| may_have_had(&job.suspect, key));
         job.absences.note(&content, floor);
         if content.may_pass && !content.unknown.is_empty() {
-            self.source_errors.take_if(|(table, _)| *table != job.suspect.table);
-            self.source_errors.get_or_insert((job.suspect.table, ctx.now.mono));
+            let (table, now) = (job.suspect.table, ctx.now.mono);
+            let first = self.source_errors.filter(|it| it.0 == table).map_or(now, |(_, first, _)| first);
+            self.source_errors = Some((table, first, now));
         }
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {
@@ -307,6 +311,10 @@ fn sources(slot: Slot, me: NodeId, placement: &Placement) -> impl Iterator<Item 
 
 fn parts(suspect: &Suspect) -> Vec<Part> {
     suspect.ranges.iter().filter_map(|range| keyspace::part(&range.first, &range.last)).collect()
+}
+
+fn may_have_had(suspect: &Suspect, key: &Bytes) -> bool {
+    suspect.may_have_had(&keyspace::place(&(slot_of(key), key.clone())))
 }
 
 /// Returns the slots in `parts` that `me` replicates.
@@ -439,7 +447,8 @@ impl TableRepairTask {
         let to = part.to.clone();
         let gathered = pages::gather(&mut replica.store, part, &|_| true, &ctx.config.limits, ctx.disk);
         let Ok(content) = gathered else { return false };
-        for (key, siblings) in content.entries {
+        for (key, siblings) in content.entries.into_iter().filter(|(key, _)| may_have_had(&self.suspect, key))
+        {
             self.refetch.add(key, &siblings);
         }
         ctx.out.facts.extend(self.refetch.is_too_large().then_some(Fact::DamageTooLarge));

@@ -7,19 +7,24 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::time::Instant;
 use crate::sim::explain::{watched, words};
-use crate::sim::judge::ghost::newest_replicas;
+use crate::sim::judge::ghost::{newest_placement, newest_replicas};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::{json, story};
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::host::Host;
 
-/// Describes the cluster: which nodes are running, which faults are active, and what clients are waiting for.
+/// Describes the cluster: which nodes are running, which layouts are in force, which faults are active, and what
+/// clients are waiting for.
 pub fn cluster(world: &World) -> String {
     let mut text = format!("{}, events so far: {}\n", story::exact(world.now()), world.events());
     text.push_str(&format!("  state hash {}\n", json::hash(world.state_hash())));
     for (number, host) in world.hosts().iter().enumerate() {
         text.push_str(&format!("  n{:<3} {}\n", number + 1, state(host)));
+    }
+    for layout in newest_placement(world).into_iter().flat_map(|placement| placement.history().layouts()) {
+        let members: Vec<String> = layout.nodes().map(|node| node.to_string()).collect();
+        text.push_str(&format!("  layout {}: {}, N={}\n", layout.version, members.join(" "), layout.n));
     }
     text.extend(faults(world).map(|fault| format!("  active fault: {fault}\n")));
     for operation in world.open_operations() {

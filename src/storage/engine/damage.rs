@@ -19,7 +19,6 @@ use crate::storage::job::write::RepairInput;
 use crate::storage::levels::ManifestEdit;
 use crate::storage::manifest::CURRENT;
 use crate::storage::memtable::Memtable;
-use crate::storage::table::filter;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
@@ -152,7 +151,7 @@ impl Engine {
     /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must
     /// include all data that the other replicas store for keys in the suspect ranges. After the repair, keys in these
     /// ranges that are missing from `entries` read as absent, even if an older table contains them; otherwise, deleted
-    /// keys could reappear. Keys that the table's filter rules out are exempt. Newer writes take precedence over
+    /// keys could reappear. Keys that [`Suspect::may_have_had`] rules out are exempt. Newer writes take precedence over
     /// `entries`.
     ///
     /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The damaged blocks
@@ -178,7 +177,7 @@ impl Engine {
             return Err(RepairError::Outside);
         }
         let (level, table) = self.levels.find(suspect.table).expect("a suspect is a live table");
-        let mut memtable = self.shadows(level, &table, &suspect.ranges, disk)?;
+        let mut memtable = self.shadows(level, &table, suspect, disk)?;
         entries.iter().for_each(|(key, value)| memtable.insert(key, Some(&**value)));
 
         let is_lost = suspect.ranges.first().is_some_and(|range| range.is_of(&table));
@@ -204,13 +203,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a delete marker for every key in `ranges` that is stored in a table older than `table`, unless
+    /// Returns a delete marker for every key in the suspect's ranges that is stored in a table older than `table`, unless
     /// the filter of `table` rules the key out. The damaged blocks may have contained newer values or delete markers.
     fn shadows(
         &mut self,
         level: u8,
         table: &TableMeta,
-        ranges: &[KeyRange],
+        suspect: &Suspect,
         disk: &mut dyn Disk,
     ) -> Result<Memtable, RepairError> {
         let older = self.levels.iter().filter(|(other, _)| *other >= level);
@@ -223,21 +222,16 @@ impl Engine {
         let sources = older.map(|table| MergeSource::tables(Run::new(alloc::vec![table.clone()]))).collect();
         let mut merge = Merge::new(sources);
         let mut pages = Pages::new(disk, None);
-        let mut keys = Vec::new();
-        for range in ranges {
-            if let Err(error) = collect_keys(&mut merge, range, &mut pages, &mut keys) {
+        let mut deletes = Memtable::new(0);
+        let mut delete = |key: &[u8]| {
+            if suspect.may_have_had(key) {
+                deletes.insert(key, None);
+            }
+        };
+        for range in &suspect.ranges {
+            if let Err(error) = visit_keys(&mut merge, range, &mut pages, &mut delete) {
                 self.note_damage([error], disk);
                 return Err(RepairError::Deeper);
-            }
-        }
-        let (mut pages, mut deletes) = (Pages::new(disk, Some(&mut self.cache)), Memtable::new(0));
-        let mut is_unreadable = false;
-        for key in keys {
-            let may_contain =
-                (!is_unreadable).then(|| pages.may_contain(table, filter::hash(&key)).ok()).flatten();
-            is_unreadable = may_contain.is_none();
-            if may_contain != Some(false) {
-                deletes.insert(&key, None);
             }
         }
         Ok(deletes)
@@ -292,19 +286,19 @@ impl Engine {
     }
 }
 
-/// Adds each key in `merge` that lies within `range` to `keys`.
-fn collect_keys(
+/// Calls `visit` for each key in `merge` that lies within `range`.
+fn visit_keys(
     merge: &mut Merge,
     range: &KeyRange,
     pages: &mut Pages,
-    keys: &mut Vec<Bytes>,
+    mut visit: impl FnMut(&[u8]),
 ) -> Result<(), ReadError> {
     merge.seek(&range.first, pages)?;
     while let Some((key, _)) = merge.next(pages)? {
         if !range.contains(key) {
             break;
         }
-        keys.push(Bytes::new(key));
+        visit(key);
     }
     Ok(())
 }

@@ -144,6 +144,14 @@ impl<'a> Pages<'a> {
         Ok(filter::may_contain(&self.filter(table.file(), footer.filter), hash))
     }
 
+    /// Returns the table's filter, or one that matches every key if it is unreadable.
+    pub fn filter_of(&mut self, table: &TableMeta) -> Bytes {
+        if let Some(kept) = self.cache.as_deref().and_then(|cache| cache.filter(table.number)) {
+            return kept.clone();
+        }
+        self.footer(table).map(|footer| self.filter(table.file(), footer.filter)).unwrap_or_default()
+    }
+
     /// Returns the filter that a handle points to. If the filter is damaged, returns a replacement that matches every
     /// key. Reads from the table are then slower but still correct. The replacement is cached, so the damage is
     /// reported only once.

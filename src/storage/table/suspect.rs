@@ -2,9 +2,10 @@
 
 use alloc::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::storage::cache::BlockId;
 use crate::storage::table::pages::Pages;
-use crate::storage::table::{KeyRange, TableMeta, reader};
+use crate::storage::table::{KeyRange, TableMeta, filter, reader};
 
 /// A damaged table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -16,16 +17,29 @@ pub struct Suspect {
     pub ranges: Vec<KeyRange>,
     /// The offsets of the damaged blocks, in bytes. The table may also have undetected damage.
     places: Vec<u64>,
+    /// The table's filter. A repair must use the same one to choose the keys that it fetches and those that it drops.
+    filter: Bytes,
 }
 
 impl Suspect {
     /// Creates a suspect for a table with damaged blocks at the given offsets.
     pub(in crate::storage) fn new(table: &TableMeta, places: Vec<u64>, pages: &mut Pages) -> Suspect {
-        Suspect { table: table.number, ranges: unknown(table, &places, pages), places }
+        Suspect {
+            table: table.number,
+            ranges: unknown(table, &places, pages),
+            places,
+            filter: pages.filter_of(table),
+        }
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
         self.ranges.iter().any(|range| range.contains(key))
+    }
+
+    /// Returns whether the table may have had an entry for `key`. One block of a small table can span most of a large
+    /// store, so the ranges alone may include far more keys than the damage affects.
+    pub fn may_have_had(&self, key: &[u8]) -> bool {
+        filter::may_contain(&self.filter, filter::hash(key))
     }
 
     /// Returns the IDs of the damaged blocks.

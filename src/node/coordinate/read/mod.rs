@@ -54,7 +54,7 @@ use crate::node::latency::Access;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request, Sources};
-use crate::node::responses::Absence;
+use crate::node::responses::{Absence, prompt};
 use crate::node::timer::Timer;
 use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Level;
@@ -193,6 +193,12 @@ impl Reads {
             return ctx.fact(Fact::FetchLate);
         };
         if read.tally.asks_keeper(node) {
+            // A stand-in may never answer this node as a replica, and would then stay overdue for ever.
+            if ctx.is_overdue(node)
+                && ctx.now.mono.since(read.started) <= prompt(ctx.config.consistency.timeout)
+            {
+                ctx.responses.reads.note(node, read.started, ctx.now.mono);
+            }
             match held {
                 Held::Siblings(hints) | Held::Hints(hints) => {
                     ctx.out.facts.extend((!hints.is_empty()).then_some(Fact::HintRead));

@@ -14,6 +14,7 @@ use crate::sim::judge::ghost::newest_placement;
 use crate::sim::world::World;
 use crate::sim::world::addresses::Addressing;
 use crate::sim::world::event::Maintenance;
+use crate::sim::world::fault::Action;
 
 /// The highest N and the highest capacity that a chore sets.
 const N_MAX: u64 = 5;
@@ -109,8 +110,13 @@ impl Chore {
     /// Returns whether the newest layout is the one that this chore should produce.
     pub fn is_reflected_in(self, layout: &Layout, world: &World) -> bool {
         let member = |host: usize| layout.member(world.hosts()[host].id());
+        // The members may decide on the scenario's last order only after the epilogue has begun.
+        let last_order = |host| Some(&world.faults()[world.last_order_for(host)?].action);
+        let has_left =
+            |host| member(host).is_none() && matches!(last_order(host), Some(Action::Leave { .. }));
         match self {
             Chore::Pause(_) | Chore::Blackout => true,
+            Chore::Capacity(host, _) if has_left(host) => true,
             Chore::Machine(host, _) | Chore::Join(host) => member(host).is_some(),
             Chore::Leave(host) => member(host).is_none(),
             Chore::Capacity(host, capacity) => member(host).is_some_and(|member| member.capacity == capacity),
