@@ -457,7 +457,7 @@ mod tests {
         for n in 20..90 {
             read(&mut cache, n);
         }
-        assert_eq!(cache.filter(0), Some(&[7u8; 200][..]));
+        assert_eq!(cache.filter(0), Some(&Bytes::new(&[7u8; 200])));
         assert_eq!((cache.filter(3), cache.blocks()), (None, 6));
         cache.forget_table(0);
         assert_eq!((cache.filter(0), cache.filter_bytes), (None, 200));

@@ -6,6 +6,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::comparison::Comparison;
 use super::tombstones::{is_whole, participants};
 use crate::base::id::NodeId;
 use crate::base::sorted::SortedMap;
@@ -77,7 +78,7 @@ impl Look<'_> {
     fn own_holdup(self, completed: usize, series: u32, placement: &Placement) -> Holdup {
         let (replica, identity) = (&self.at.replica, &self.shared.identity);
         let targets: Vec<NodeId> = self.at.hints.kept().map(|kept| kept.target).collect();
-        let left: Vec<NodeId> = self.at.repair.sweep.comparison.iter().flat_map(|it| it.left()).collect();
+        let left: Vec<NodeId> = self.at.repair.sweep.comparison.iter().flat_map(Comparison::left).collect();
         match completed {
             0 | 1 if replica.store.engine.is_damaged() => Holdup::Damage,
             0 if !targets.is_empty() => Holdup::Hints(targets),
