@@ -395,6 +395,11 @@ impl<'a> Context<'a> {
         Some(&self.placement?.member(node)?.site.zone).filter(|&zone| zone != self.zone())
     }
 
+    /// Returns the current round trip to the zone of `node`, or zero if that zone is this node's own or is unmeasured.
+    pub fn zone_distance(&self, node: NodeId) -> Duration {
+        self.remote_zone(node).map_or(Duration::ZERO, |zone| self.responses.distances.of(zone))
+    }
+
     /// Records that `node` has answered a question that this node asked at `asked`.
     pub fn note_round_trip(&mut self, node: NodeId, asked: Instant) {
         // No time seems to pass while the clock is frozen.

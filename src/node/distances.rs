@@ -3,14 +3,15 @@
 //! A peer's [fastest response](crate::node::pace::Pace::distance) never rises, and exists only for the peers to which
 //! this node has sent reads or writes. After traffic has moved to a longer route, requests would therefore pass over
 //! healthy replicas for ever. The fastest *recent* response from any node in a zone follows such a change, and one slow
-//! node among several does not affect it.
+//! node among several does not affect it. A node that is alone in its zone and stays slow for minutes counts as distant.
 
 use crate::base::id::Zone;
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
 /// A response counts until the end of the period after its own. A period lasts until the first response after this time.
-const PERIOD: Duration = Duration::from_secs(10);
+/// Most faults end sooner, and are therefore not mistaken for distance.
+const PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Distances(SortedMap<Zone, Fastest>);
@@ -48,8 +49,8 @@ mod tests {
             distances.note(&zone, Duration::from_millis(millis), Instant::ZERO + Duration::from_secs(second));
             distances.of(&zone).as_millis()
         };
-        assert_eq!([after(0, 900), after(1, 20), after(10, 30)], [900, 20, 20]);
-        assert_eq!([after(15, 300), after(90, 310), after(99, 320), after(100, 330)], [20, 30, 30, 310]);
-        assert_eq!(after(101, 25), 25);
+        assert_eq!([after(0, 900), after(1, 20), after(60, 30)], [900, 20, 20]);
+        assert_eq!([after(65, 300), after(200, 310), after(259, 320), after(260, 330)], [20, 30, 30, 310]);
+        assert_eq!(after(261, 25), 25);
     }
 }

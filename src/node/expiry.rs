@@ -334,7 +334,13 @@ fn due(ctx: &Context) -> WallTime {
 /// Returns how long a step for `key` may take on idle nodes. Deleting a register takes up to three round trips.
 fn round_trips(key: &Bytes, ctx: &Context) -> Duration {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
-    let distance = |&node| ctx.responses.writes.distance(node).max(ctx.responses.reads.distance(node));
+    let distance = |&node| {
+        ctx.responses
+            .writes
+            .distance(node)
+            .max(ctx.responses.reads.distance(node))
+            .max(ctx.zone_distance(node))
+    };
     replicas.iter().map(distance).max().unwrap_or_default().saturating_mul(4)
 }
 

@@ -594,10 +594,13 @@ fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> O
 }
 
 /// Returns a responsive replica that keeps `slot` whether the current change ends or is aborted, and has space left.
-fn lasting_replica(slot: Slot, placement: &Placement, ctx: &Context) -> Option<NodeId> {
+/// The choice is random, so that a replica whose disk hangs does not hold up the hint for ever.
+fn lasting_replica(slot: Slot, placement: &Placement, ctx: &mut Context) -> Option<NodeId> {
     let lasts = |node| placement.keeps(node, slot) && !placement.gains(node, slot);
     let accepts = |node| ctx.responds(node) && ctx.view.standing(node).load.has_space();
-    placement.replicas(slot).iter().copied().find(|&node| lasts(node) && accepts(node))
+    let eligible: PerReplica<NodeId> =
+        placement.replicas(slot).iter().copied().filter(|&node| lasts(node) && accepts(node)).collect();
+    ctx.rng.pick(&eligible).copied()
 }
 
 fn affects_hints(damage: &[Suspect]) -> bool {

@@ -117,8 +117,8 @@ pub struct Foreground {
     pages: u32,
     /// Whether hints have been handed off in this round, and as slowly as possible.
     pub is_handoff_slowest: bool,
-    /// The number of consecutive rounds in which [slowing down has not helped](Foreground::is_throttling_futile).
-    futile_rounds: u32,
+    /// The summed [weight](Foreground::futility) of the consecutive rounds in which slowing down has not helped.
+    futile: u32,
     /// Whether this node sent or received a transfer page in the previous round.
     had_transferred: bool,
     /// The number of requests in the previous round.
@@ -136,10 +136,13 @@ const ACTIVE: u32 = 8;
 /// The baseline forgets half of its samples in each quiet round in which it has this many. Otherwise, the latencies of
 /// a past burst would count as usual for a long time, and a transfer would not notice the strain that it causes.
 const FORGETS_AT: u32 = 512;
-/// The number of futile rounds after which the baseline follows the latencies even during a transfer. A transfer
+/// The weight of a round in which background work clearly cannot explain the slow requests.
+const CLEARLY_FUTILE: u32 = 4;
+/// The weight of futile rounds after which the baseline follows the latencies even during a transfer. A transfer
 /// reaches its slowest pace within two rounds.
-const RELEARNS_AFTER: u32 = 5;
-/// The minimum number of pages in a futile round. Pauses are capped, so very slow pages could explain any slowdown.
+const RELEARNS_AFTER: u32 = 5 * CLEARLY_FUTILE;
+/// The minimum number of pages in a clearly futile round. Pauses are capped, so very slow pages could explain any
+/// slowdown. But a round trip of a few milliseconds also keeps a throttled transfer below this number.
 const PAGES_MIN: u32 = 32;
 
 impl Foreground {
@@ -154,7 +157,7 @@ impl Foreground {
         // A lone node does not time its reads, so they get their own baseline while its first transfer is still slow.
         let is_borrowed =
             self.quiet[access as usize].seen < ENOUGH && self.slow_from[access as usize].is_some();
-        if !self.is_busy || is_borrowed && self.pages > 0 || self.futile_rounds >= RELEARNS_AFTER {
+        if !self.is_busy || is_borrowed && self.pages > 0 || self.futile >= RELEARNS_AFTER {
             self.quiet[access as usize].note(span);
         }
     }
@@ -203,18 +206,18 @@ impl Foreground {
         self.recent >= ENOUGH && self.slow > self.recent / OUTLIERS
     }
 
-    /// Returns whether more requests are slow than a fully throttled transfer or hand-off can explain. The baseline
-    /// is then outdated: the load has risen, or the requests now wait for a new or more distant peer.
-    fn is_throttling_futile(&self) -> bool {
+    /// Returns this round's weight if more requests are slow than a fully throttled transfer or hand-off should cause.
+    /// The baseline is then outdated: the load has risen, or the requests now wait for a new or more distant peer.
+    fn futility(&self) -> Option<u32> {
         let is_throttled = self.pages >= PAGES_MIN || self.pages == 0 && self.is_handoff_slowest;
-        self.is_strained() && self.slow > self.recent / 4 && is_throttled
+        let weight = if is_throttled { Some(CLEARLY_FUTILE) } else { (self.pages > 0).then_some(1) };
+        weight.filter(|_| self.is_strained() && self.slow > self.recent / 4)
     }
 
     /// Starts a round. `is_busy` must be true if background work is in progress during the round. A request that
     /// takes less than `tolerated` never counts as slow.
     pub fn begin_round(&mut self, is_busy: bool, tolerated: Duration) {
-        self.futile_rounds =
-            if self.is_throttling_futile() { self.futile_rounds.saturating_add(1) } else { 0 };
+        self.futile = self.futility().map_or(0, |weight| self.futile.saturating_add(weight));
         (self.previous, self.recent, self.slow) = (self.recent, 0, 0);
         self.had_transferred = core::mem::take(&mut self.pages) > 0;
         self.is_busy = is_busy || self.had_transferred;

@@ -27,7 +27,7 @@ use crate::node::config::Config;
 use crate::node::congestion::Congestion;
 use crate::node::distances::Distances;
 use crate::node::idle_links::IdleLinks;
-use crate::node::pace::Pace;
+use crate::node::pace::{PATIENCE_MAX, Pace};
 use crate::node::queues::Queues;
 use crate::node::relapses::Relapses;
 use crate::node::resends::Resends;
@@ -213,10 +213,12 @@ impl Responses {
         self.reads.latest(node, now).max(self.writes.latest(node, now))
     }
 
-    /// Returns whether `node` is so far behind that it should not be the home of a register.
-    pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
+    /// Returns whether `node` is so far behind that it should not be the home of a register. `distance` is the round
+    /// trip to its zone.
+    pub fn is_swamped(&self, node: NodeId, distance: Duration, now: Instant) -> bool {
         let is_behind = self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now);
-        is_behind && self.lag(node, now) > self.disk_patience()
+        let explained = Duration(distance.0.saturating_add(PATIENCE_MAX.0));
+        is_behind && self.lag(node, now) > self.disk_patience().max(explained)
     }
 
     /// Returns whether `node` has responded to any request since the given time.
@@ -481,6 +483,6 @@ mod tests {
         (0..100).for_each(|_| responses.writes.note(NodeId(1), at(0), at(2)));
         responses.writes.note(NODE, at(0), at(300));
         responses.writes.note(NODE, at(300), at(750));
-        assert!(responses.is_swamped(NODE, at(750)));
+        assert!(responses.is_swamped(NODE, Duration::ZERO, at(750)));
     }
 }

@@ -203,6 +203,21 @@ fn a_finished_backup_is_not_mistaken_for_an_interrupted_one_because_of_its_name(
 }
 
 #[test]
+fn a_backup_does_not_follow_links_in_what_looks_like_an_interrupted_backup() {
+    let scratch = Scratch::new();
+    let (node, victim, bait) = (alone(&scratch), scratch.0.join("victim"), scratch.0.join("bait.partial"));
+    for (folder, file) in [(&victim, "wal-0000000001"), (&bait, "unfinished")] {
+        fs::create_dir(folder).and_then(|()| fs::write(folder.join(file), b"")).expect("it is writable");
+    }
+    symlink(&victim, bait.join("member-2")).expect("it is writable");
+    symlink(&bait, scratch.0.join("link.partial")).expect("it is writable");
+    let attempt = |name| run(&["backup", text(&scratch.0.join(name)), "--node", &node.client.to_string()]);
+    assert_fails(&attempt("bait"), "is a link");
+    assert_fails(&attempt("link"), "is not an interrupted backup");
+    assert!(victim.join("wal-0000000001").exists());
+}
+
+#[test]
 fn a_backup_outlasts_an_overloaded_node() {
     let scratch = Scratch::new();
     let (node, target) = (alone(&scratch), scratch.0.join("backup"));

@@ -66,7 +66,8 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     let minority = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
     let mut slow = replicas.clone();
     slow.retain(|&mut node| {
-        let is_slow = minority.contains(&node) || ctx.responses.is_swamped(node, ctx.now.mono);
+        let is_slow =
+            minority.contains(&node) || ctx.responses.is_swamped(node, ctx.zone_distance(node), ctx.now.mono);
         if is_ordinary { is_slow } else { ctx.responses.relapses.avoids(node, is_slow, ctx.now.mono) }
     });
     replicas.order_by_key(|&node| {
@@ -89,7 +90,13 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
 fn slow_minority(replicas: &[NodeId], ctx: &Context) -> PerReplica<NodeId> {
     let limit = ctx.config.consistency.timeout.divided(CHANGE_TRIPS).max(ctx.responses.disk_patience());
     // A distant home would keep choosing itself, and duel with the nodes that avoid it.
-    let distance = |node| ctx.responses.distance(node).filter(|_| ctx.is_remote(node)).unwrap_or_default();
+    let distance = |node| {
+        ctx.responses
+            .distance(node)
+            .filter(|_| ctx.is_remote(node))
+            .unwrap_or_default()
+            .max(ctx.zone_distance(node))
+    };
     let took = |node| Duration(ctx.responses.latest(node, ctx.now.mono).0.saturating_sub(distance(node).0));
     let fast = || replicas.iter().filter(|&&node| ctx.usable(node) && took(node) <= limit.divided(2)).count();
     replicas.iter().copied().filter(|&node| took(node) > limit && fast() > replicas.len() / 2).collect()

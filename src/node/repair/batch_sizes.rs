@@ -84,7 +84,8 @@ impl BatchSizes {
 
 fn repairs_wanted(peer: NodeId, ctx: &Context) -> usize {
     let near = if ctx.clients.is_active() { REPAIRS_BUSY } else { REPAIRS_IDLE };
-    let factor = (ctx.responses.writes.distance(peer).as_nanos() / NEAR.as_nanos()).max(1);
+    let distance = ctx.responses.writes.distance(peer).max(ctx.zone_distance(peer));
+    let factor = (distance.as_nanos() / NEAR.as_nanos()).max(1);
     near.saturating_mul(factor).min(REPAIRS_IDLE) as usize
 }
 

@@ -36,7 +36,7 @@ impl fmt::Display for Holdup {
         let names = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         match self {
             Holdup::Series => {
-                f.write_str("it has not begun the newest series, or is finishing older requests")
+                f.write_str("it has to wait for `sweep_every`, older requests or its disk before it joins the newest series")
             }
             Holdup::LayoutChange => f.write_str("the layout is changing"),
             Holdup::Peers(nodes) => write!(f, "it is waiting for {}", names(nodes)),
@@ -48,7 +48,7 @@ impl fmt::Display for Holdup {
             Holdup::Differences(nodes) => {
                 write!(f, "it has not been able to confirm that its data matches that of {}", names(nodes))
             }
-            Holdup::Disk => f.write_str("it is waiting for its disk"),
+            Holdup::Disk => f.write_str("it is waiting for its disk or, after a restore, for newer members"),
         }
     }
 }

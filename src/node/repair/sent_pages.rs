@@ -6,7 +6,7 @@
 
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::SortedMap;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::ENTRY_OVERHEAD;
@@ -14,6 +14,8 @@ use crate::node::replica::Replica;
 use crate::repair::allowance::Allowance;
 use crate::repair::exchange::Exchange;
 use crate::repair::refetch::Part;
+
+const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SentPages(SortedMap<NodeId, PageRecipient>);
@@ -25,6 +27,8 @@ struct PageRecipient {
     /// The unanswered ping behind the last page, with its time and the size of that page.
     ping: Option<(OpId, Instant, usize)>,
     allowance: Allowance,
+    /// The time of the last request.
+    heard: Instant,
 }
 
 impl SentPages {
@@ -35,6 +39,7 @@ impl SentPages {
             return Some(usize::MAX);
         }
         let recipient = self.0.entry(to).or_default();
+        recipient.heard = ctx.now.mono;
         if recipient.ping.is_some() && recipient.asked.as_ref() == Some(part) {
             ctx.fact(Fact::PageWithheld);
             // The first ping or its reply may have been lost.
@@ -73,9 +78,9 @@ impl SentPages {
         }
     }
 
-    /// Forgets the nodes that are down. They may return over another link.
+    /// Forgets the nodes that are down or no longer request pages. They may return over another link.
     pub fn round(&mut self, ctx: &Context) {
-        self.0.retain(|&node, _| !ctx.view.is_down(node));
+        self.0.retain(|&node, it| !ctx.view.is_down(node) && ctx.now.mono.since(it.heard) < MEMORY);
     }
 }
 

@@ -70,8 +70,8 @@ pub struct TableRepair {
     renewed_for: Option<u64>,
     /// Whether the damage includes read errors, which may be transient.
     may_pass: bool,
-    /// The table whose sources have reported read errors of their own, and the times of the first and last reports.
-    source_errors: Option<(u64, Instant, Instant)>,
+    /// The table whose sources have reported read errors of their own, for how long they have done so, and when last.
+    source_errors: Option<(u64, Duration, Instant)>,
     pub(in crate::node) reindex: Reindex,
 }
 
@@ -155,8 +155,7 @@ impl TableRepair {
     /// Returns whether `job` still waits for read errors to pass, because they may hide the last copy of a write.
     fn outwaits_errors(&self, job: &TableRepairTask, replica: &Replica, ctx: &Context) -> bool {
         let (now, patience) = (ctx.now.mono, Duration::from_millis(ctx.config.limits.read_errors_millis));
-        // A report may be old, because the repair has had to wait for another source. The errors may be long over.
-        let is_recent = self.source_errors.is_some_and(|(_, first, last)| last.since(first) < patience);
+        let is_recent = self.source_errors.is_some_and(|(_, lasted, _)| lasted < patience);
         let is_patient = self.age.of(job.suspect.table, now) < READ_ERRORS_PASS;
         is_recent && job.unknown_slots(replica, ctx).next().is_some()
             || is_patient && self.may_pass && job.may_hold_last_copy(ctx)
@@ -207,8 +206,13 @@ impl TableRepair {
         job.absences.note(&content, floor);
         if content.may_pass && !content.unknown.is_empty() {
             let (table, now) = (job.suspect.table, ctx.now.mono);
-            let first = self.source_errors.filter(|it| it.0 == table).map_or(now, |(_, first, _)| first);
-            self.source_errors = Some((table, first, now));
+            let (_, lasted, last) =
+                self.source_errors.filter(|it| it.0 == table).unwrap_or((table, Duration::ZERO, now));
+            // The repair may have waited long for another source, and the errors may have passed in the meantime.
+            let gap_max = Duration::from_millis(ctx.config.limits.read_errors_millis / 2)
+                .max(ctx.config.exchange_every.saturating_mul(2));
+            self.source_errors =
+                Some((table, Duration(lasted.0.saturating_add(now.since(last).min(gap_max).0)), now));
         }
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {

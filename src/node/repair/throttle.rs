@@ -29,7 +29,7 @@ pub fn page_bytes_max(ctx: &Context) -> usize {
 /// to their usual latency. A distant node gets larger pages, because each page costs a round trip.
 pub fn page_bytes(node: NodeId, ctx: &Context) -> usize {
     let (full, usual) = (ctx.config.limits.refetch_bytes as u64, ctx.clients.usual().unwrap_or(UNNOTICED));
-    let usual = usual.max(ctx.responses.writes.distance(node)).min(UNNOTICED);
+    let usual = usual.max(ctx.responses.writes.distance(node)).max(ctx.zone_distance(node)).min(UNNOTICED);
     let scaled = (full * usual.as_nanos() / UNNOTICED.as_nanos()).max(full.div_ceil(SHARE_MIN));
     page_bytes_max(ctx).min(scaled as usize)
 }

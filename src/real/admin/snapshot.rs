@@ -43,11 +43,13 @@ pub struct Camera {
     server: Server,
     data: PathBuf,
     latest: Arc<Mutex<Latest>>,
+    /// Locked while a thread measures the files, so that a hung disk blocks only one.
+    measuring: Arc<Mutex<()>>,
 }
 
 impl Camera {
     pub fn new(server: Server, data: PathBuf) -> Camera {
-        Camera { server, data, latest: Arc::default() }
+        Camera { server, data, latest: Arc::default(), measuring: Arc::default() }
     }
 
     /// Returns a recent snapshot, or `None` if the node or its disk does not respond.
@@ -68,8 +70,12 @@ impl Camera {
             report.slots_served = 0;
         }
         // A hung disk must not block the threads that handle sockets.
-        let data = self.data.clone();
-        let measuring = tokio::task::spawn_blocking(move || (size(&data), process::resident_bytes()));
+        let (data, turn) =
+            (self.data.clone(), timeout(PATIENCE, self.measuring.clone().lock_owned()).await.ok()?);
+        let measuring = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            (size(&data), process::resident_bytes())
+        });
         let (disk, memory) = timeout(PATIENCE, measuring).await.ok()?.ok()?;
         let (clients, evictions) = (self.server.roll.count(), self.server.budget.evictions());
         let rejections = self.server.traffic.refused.get();

@@ -69,6 +69,11 @@ fn warning(look: Look) -> Option<String> {
     let Some(placement) = look.placement().filter(|placement| placement.member(me).is_some()) else {
         return Some("this node is not a member of a cluster, so its backup may hold no keys".into());
     };
+    if look.status().rebuilding {
+        return Some(
+            "this node is still fetching its data, so its backup lacks keys: back it up again later".into(),
+        );
+    }
     let down = look.down().filter(|&node| placement.member(node).is_some());
     let down: Vec<String> = down.map(|node| node.to_string()).collect();
     let cause = match down.is_empty() {

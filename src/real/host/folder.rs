@@ -168,14 +168,15 @@ pub fn is_absent(error: &io::Error) -> bool {
 /// Creates the directory and any missing parents, and makes their directory entries durable. The node itself syncs only
 /// the entries inside the directory. If a power failure wiped out the directory's own entry, every acknowledged write
 /// would be lost.
-fn create(path: &Path) -> io::Result<()> {
+pub fn create(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists()).collect();
     for at in missing.into_iter().rev() {
         if at == path {
             create_private(at)?;
         } else {
-            fs::create_dir(at)?;
+            // Another process may be creating the same parent.
+            fs::create_dir_all(at)?;
         }
         let above = at.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
         File::open(above)?.sync_all()?;

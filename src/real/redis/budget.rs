@@ -29,6 +29,8 @@ pub const EVICTED: &str = "UNKNOWN clients use too much of this node's memory, s
 pub struct Budget {
     max: usize,
     ledger: Mutex<Ledger>,
+    /// The size of the small accounts whose commands have outlived their connections.
+    orphaned: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +54,7 @@ impl Budget {
     }
 
     pub fn new(max: usize) -> Arc<Budget> {
-        Arc::new(Budget { max, ledger: Mutex::default() })
+        Arc::new(Budget { max, ledger: Mutex::default(), orphaned: AtomicUsize::new(0) })
     }
 
     /// Returns the amount of input that a connection may have in flight, and may read ahead while it waits for the
@@ -63,8 +65,14 @@ impl Budget {
 
     /// Opens the account of connection `number`.
     pub fn open(self: &Arc<Budget>, number: u64) -> Arc<Account> {
-        let (bytes, is_evicted, eviction) = Default::default();
-        Arc::new(Account { budget: self.clone(), number, bytes, is_evicted, eviction })
+        let (bytes, orphaned, is_evicted, eviction) = Default::default();
+        Arc::new(Account { budget: self.clone(), number, bytes, orphaned, is_evicted, eviction })
+    }
+
+    /// Returns whether closed connections have left so much work that no transaction may begin: once begun, it cannot be
+    /// cancelled. The limit on connections bounds the small accounts only while they are open.
+    pub fn has_many_orphans(&self) -> bool {
+        self.orphaned.load(Ordering::Relaxed) > self.max / 4
     }
 
     /// Returns the number of bytes that count towards the limit.
@@ -133,6 +141,8 @@ pub struct Account {
     budget: Arc<Budget>,
     number: u64,
     bytes: AtomicUsize,
+    /// This account's share of [`Budget::orphaned`].
+    orphaned: AtomicUsize,
     is_evicted: AtomicBool,
     eviction: Notify,
 }
@@ -141,6 +151,13 @@ impl Account {
     /// Returns a new, empty charge.
     pub fn charge(self: &Arc<Account>) -> Charge {
         Charge { account: self.clone(), bytes: AtomicUsize::new(0) }
+    }
+
+    /// Records that the connection has closed.
+    pub fn close(&self) {
+        let bytes = self.bytes.load(Ordering::Relaxed).min(SMALL);
+        self.orphaned.fetch_add(bytes, Ordering::Relaxed);
+        self.budget.orphaned.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub fn is_evicted(&self) -> bool {
@@ -163,6 +180,12 @@ impl Account {
         if before.max(before.wrapping_add(change)) > SMALL {
             self.budget.record(self);
         }
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        self.budget.orphaned.fetch_sub(*self.orphaned.get_mut(), Ordering::Relaxed);
     }
 }
 

@@ -145,12 +145,13 @@ impl OneKey {
         if only_if.is_some_and(|condition| !condition.holds(self.value.as_deref())) {
             return Ok(if gets { old } else { Value::Null });
         }
+        let value = strings::patched(&[], 0, value, self.value_max)?;
         self.until = match expiry {
             Expiry::Never => None,
             Expiry::At(until) => Some(until),
             Expiry::Keep => self.until,
         };
-        self.write(Bytes::new(value));
+        self.write(value);
         Ok(if gets { old } else { Value::Simple("OK") })
     }
 
@@ -215,6 +216,7 @@ mod tests {
         assert_eq!((call("DEL k"), call("DEL k"), call("PTTL k")), (number(1), number(0), number(-2)));
         assert_eq!((call("SETRANGE k 1 ab"), call("GETRANGE k 1 1")), (number(3), Ok(Value::bulk("a"))));
         assert!(call("APPEND k 123456").is_err() && call("SET k v XX NX").is_err());
+        assert!(call("SET k 123456789").is_err_and(|error| error.contains("value_max")));
         assert_eq!((call("EXPIREAT k 4000000000 NX"), call("EXPIRE k 5 NX")), (number(1), number(0)));
         assert_eq!((call("MSET k 1"), call("EXPIRETIME k")), (Ok(Value::Simple("OK")), number(-1)));
         assert_eq!(call("EXISTS k k"), number(2));

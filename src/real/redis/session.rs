@@ -562,6 +562,13 @@ impl Session {
                 self.transaction = None;
                 Value::error("EXECABORT Transaction discarded because of previous errors.")
             }
+            (Step::Exec, Some(_)) if self.server.budget.has_many_orphans() => {
+                self.transaction = None;
+                Value::error(
+                    "OVERLOADED this node is still running the transactions of clients that have disconnected, so \
+                     nothing was run: try again later",
+                )
+            }
             (Step::Exec, Some(transaction)) => {
                 let touches = transaction.touches(&self.watches);
                 if !self.has_room(weight(&touches)) || self.keys.conflict(&self.keys.claims(&touches, true)) {
@@ -729,6 +736,8 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.server.inbox.ended(self.open - self.batch.len());
         self.server.roll.leave(self.number);
+        self.charge.set(0);
+        self.account().close();
     }
 }
 

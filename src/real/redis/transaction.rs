@@ -293,6 +293,9 @@ fn kept(reply: Value, room: &mut usize, charge: &Charge) -> Value {
     reply
 }
 
+/// The number of commands in a register update after which the node gets a turn. Each may copy the whole value.
+const COMMANDS_PER_TURN: usize = 64;
+
 /// A command within a register update.
 enum Step {
     /// A command such as `PING`, whose reply is already known.
@@ -318,7 +321,10 @@ async fn apply(
     charge: &Charge,
 ) -> Result<(Vec<Value>, OneKey), String> {
     let (mut replies, mut room) = (Vec::with_capacity(commands.len()), REPLIES_MAX);
-    for command in commands {
+    for (done, command) in (1..).zip(commands) {
+        if done % COMMANDS_PER_TURN == 0 {
+            tokio::task::yield_now().await;
+        }
         let words = match command {
             Step::Reply(value) => {
                 replies.push(value.clone());

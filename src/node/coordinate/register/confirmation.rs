@@ -12,7 +12,10 @@ use super::{Registers, is_open_change};
 use crate::base::bytes::Bytes;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
+use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
+use crate::ring::token::slot_of;
+use crate::storage::Suspect;
 
 impl Registers {
     /// Returns whether `round` has to repeat its poll before it acknowledges a change.
@@ -51,7 +54,9 @@ fn chosen(round: &Round) -> Option<Arc<Siblings>> {
 
 fn has_kept_copy(key: &Bytes, state: &Siblings, round: &Round, store: &mut Store, ctx: &mut Context) -> bool {
     // This node's own repair may have destroyed the copy, or be about to. It raises the fence before it does so.
-    let is_at_risk = store.engine.is_damaged() || store.fence.ballot >= state.ballot();
+    let is_hit = |suspect: &Suspect| suspect.contains(&keyspace::place(&(slot_of(key), key.clone())));
+    let is_at_risk =
+        store.engine.suspects(ctx.disk).iter().any(is_hit) || store.fence.ballot >= state.ballot();
     !round.lacked_copy
         && !is_at_risk
         && (round.poll.has_accepted(ctx.me())

@@ -56,6 +56,8 @@ use crate::ring::token::slot_of;
 
 /// The number of times an outbid read refetches the newest state before requesting promises.
 const REPEATS_MAX: u32 = 2;
+/// The number of timeouts without a change after which a register counts as idle.
+const DORMANT_AFTER: u64 = 5;
 /// The ratio of the usual resend timeout to the initial backoff limit. The limit doubles each time the round is outbid,
 /// up to [`DOUBLED_MAX`] times.
 const PAUSES_PER_PATIENCE: u64 = 16;
@@ -274,6 +276,7 @@ impl Registers {
         let Some(round) = self.rounds.get_mut(&key) else { return };
         if node != ctx.me() && answer != RegisterAnswer::Unable {
             round.pace(ctx.responses).note(node, round.asked, ctx.now.mono);
+            ctx.note_round_trip(node, round.asked);
         }
         // Earlier builds vouch for a missing key even if they are still fetching its slot.
         if let RegisterAnswer::Holds { state, is_vote } = &mut answer
@@ -475,8 +478,10 @@ impl Registers {
         match round.phase {
             // No rival is at work: an earlier round of this node has left the promise behind.
             RoundPhase::Repeat(_) if ballot.node == ctx.me() => self.ask_for_promises(key, ctx),
-            // The promise may be a fence, or its rival may have given up. Further looks would leave no time to compete.
-            RoundPhase::Repeat(_) if is_short_of_time => self.ask_for_promises(key, ctx),
+            // The promise is probably a fence, or its rival has given up. Further looks would leave no time to compete.
+            RoundPhase::Repeat(ref state) if is_short_of_time && is_dormant(state, ctx) => {
+                self.ask_for_promises(key, ctx);
+            }
             RoundPhase::Repeat(_) if round.disturbed <= REPEATS_MAX => self.ask(key, RoundPhase::Look, ctx),
             _ if round.disturbed > 1 => self.ask(key, RoundPhase::Pause, ctx),
             _ => self.ask_for_promises(key, ctx),
@@ -603,6 +608,12 @@ impl Registers {
 /// Returns whether a ballot predates the latest change to the layouts in force. Replicas reject such ballots.
 fn is_outdated(ballot: RegisterBallot, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|placement| ballot.is_outdated(placement.history().versions()))
+}
+
+/// Returns whether `state` is so old that no rival seems to be changing the register.
+fn is_dormant(state: &Siblings, ctx: &Context) -> bool {
+    ctx.now.wall.0.saturating_sub(state.last_stamp().0)
+        > ctx.config.consistency.timeout.saturating_mul(DORMANT_AFTER).0
 }
 
 /// Returns an empty poll of a register's replicas.

@@ -391,15 +391,17 @@ impl Writes {
             self.release(op, ctx);
         }
         let Some(write) = self.open.get_mut(&op) else { return ctx.fact(Fact::StoreLate) };
-        let is_gaining = || ctx.gains(node, write.slot);
         match ack {
             // This may predate the node's transfer, and so omit the data that the write has to replace.
-            Some(Ack::OnNewDisk) if write.has_moved && write.kind == WriteKind::Plain && !is_gaining() => {
+            Some(Ack::OnNewDisk)
+                if write.has_moved && write.kind == WriteKind::Plain && !ctx.gains(node, write.slot) =>
+            {
                 return;
             }
             Some(ack) => {
                 if node != ctx.me() {
                     ctx.responses.writes.note(node, write.started, ctx.now.mono);
+                    ctx.note_round_trip(node, write.started);
                 }
                 if (ack == Ack::OnNewDisk || write.doubted == Some(node)) && !write.forgetful.contains(&node)
                 {

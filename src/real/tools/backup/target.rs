@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::real::host::disk::{LOCK, create_private};
+use crate::real::host::disk::LOCK;
 use crate::real::host::folder::{self, INVENTORY, LOST_AND_FOUND};
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder};
 use crate::real::tools::backup::inventory::UNFINISHED;
@@ -33,8 +33,14 @@ impl Target {
             .file_name()
             .ok_or_else(|| error(ErrorKind::InvalidInput, path, "the path must end with a directory name"))?;
         let partial = path.with_file_name(format!("{}.partial", name.display()));
-        if partial.symlink_metadata().is_ok() && !is_free(&partial)? {
-            let what = "is not an interrupted backup: move it aside, or choose another directory";
+        // In a shared parent, another user could have prepared a directory whose links lead to a node's data.
+        let is_own =
+            |entry: fs::Metadata| entry.is_dir() && entry.uid() == rustix::process::geteuid().as_raw();
+        if let Ok(entry) = partial.symlink_metadata()
+            && !(is_own(entry) && is_free(&partial)?)
+        {
+            let what =
+                "is not an interrupted backup by this user: move it aside, or choose another directory";
             return Err(error(ErrorKind::AlreadyExists, &partial, what));
         }
         Ok(Target { path: path.into(), partial })
@@ -81,7 +87,7 @@ impl Target {
     fn lock(&self) -> io::Result<File> {
         let path = self.partial.join(UNFINISHED);
         let open = |()| File::options().create(true).truncate(false).write(true).open(&path);
-        let lock = create_private(&self.partial).and_then(open).map_err(|cause| {
+        let lock = folder::create(&self.partial).and_then(open).map_err(|cause| {
             let what = format!("{cause}; choose a directory that this user may create or write to");
             error(ErrorKind::Other, &self.partial, what)
         })?;
@@ -129,6 +135,13 @@ impl Target {
         };
         remove(self.partial.join(INVENTORY))?;
         for member in folder::of_members(&self.partial)?.iter().rev() {
+            if *member != self.partial && member.is_symlink() {
+                return Err(error(
+                    ErrorKind::AlreadyExists,
+                    member,
+                    "is a link: move it aside, or choose another directory",
+                ));
+            }
             files(member)?.into_iter().try_for_each(|file| remove(path_of(member, file)))?;
             remove(member.join(LOCK))?;
             if *member != self.partial {

@@ -147,7 +147,7 @@ pub fn sweep(reply: &Value) -> String {
     let mut out =
         nodes.map(|nodes| format!("the sweep of deleted keys is waiting for {nodes}\n")).unwrap_or_default();
     if let Some(reason) = reply["sweep_holdup"].as_str() {
-        out += &format!("the sweep cannot advance on this node, because {reason}\n");
+        out += &format!("the sweep is waiting on this node, because {reason}\n");
     }
     if reply["sweep_overdue"] == true {
         let hours = reply["sweep_wait_seconds"].as_u64().unwrap_or(0) / 3600;

@@ -71,6 +71,23 @@ fn deferred_commands_still_run_after_the_session_has_stopped_reading() {
 }
 
 #[test]
+fn no_transaction_begins_while_those_of_closed_connections_hold_too_much() {
+    let mut bench = Bench::new();
+    let budget = bench.session.server.budget.clone();
+    let mut orphans = Vec::new();
+    while !budget.has_many_orphans() {
+        let charge = budget.open(u64::MAX).charge();
+        charge.set(crate::real::redis::budget::SMALL);
+        charge.account.close();
+        orphans.push(charge);
+    }
+    bench.pipeline("MULTI, SET a v, EXEC");
+    assert!(bench.output().contains("-OVERLOADED") && bench.asked().is_empty());
+    orphans.pop();
+    assert!(!budget.has_many_orphans());
+}
+
+#[test]
 fn the_lifetime_in_a_deferred_command_counts_from_its_start() {
     let mut bench = Bench::new();
     bench.pipeline("GET a, SET a v PX 1");
