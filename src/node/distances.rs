@@ -3,13 +3,13 @@
 //! A peer's [fastest response](crate::node::pace::Pace::distance) never rises, and exists only for the peers to which
 //! this node has sent reads or writes. After traffic has moved to a longer route, requests would therefore pass over
 //! healthy replicas for ever. The fastest *recent* response from any node in a zone follows such a change, and one slow
-//! node among several does not affect it. A node that is alone in its zone and stays slow for minutes counts as distant.
+//! node among several does not affect it. A zone's only node counts as distant if it stays slow for minutes.
 
 use crate::base::id::Zone;
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 
-/// A response counts until the end of the period after its own. A period lasts until the first response after this time.
+/// A response counts until the end of the period after its own. A period ends with the first response after this time.
 /// Most faults end sooner, and are therefore not mistaken for distance.
 const PERIOD: Duration = Duration::from_secs(60);
 

@@ -173,7 +173,7 @@ impl Responses {
             if usual == 0 { took } else { Duration(took.0.clamp(usual - step, usual.saturating_add(step))) };
     }
 
-    /// Returns the time that healthy nodes may need, of which the `remote` ones are in the given other zones. The median
+    /// Returns the time that healthy nodes may need, of which the `remote` ones are in other zones. The median
     /// response time does not show it: only some reads wait for a sync, or take a second round trip for a full copy.
     pub fn least_patience<'a>(
         &self,

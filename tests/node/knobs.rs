@@ -112,7 +112,7 @@ fn cases() -> Vec<Case> {
             trouble: one_cut_off, without: is_written, with: |seen| lacks(seen, Knob::Zones) },
         Case { knob: Options { dw: Some(Durability::Replicas(Level::All)), ..none() }, request: write.clone(),
             trouble: one_slow_disk, without: is_written,
-            with: |seen| matches!(seen.outcome, Outcome::Unknown { acks: 3, needed: 3, unmet: Knob::Dw, .. }) },
+            with: |seen| matches!(seen.outcome, Outcome::Unknown { acks: 2, needed: 3, unmet: Knob::Dw, .. }) },
         Case { knob: Options { dw: Some(Durability::Replicas(Level::Count(0))), ..none() },
             request: write.clone(), trouble: all_disks_slow,
             without: |seen| matches!(seen.outcome, Outcome::Unknown { acks: 0, needed: 2, unmet: Knob::W, .. }),

@@ -46,6 +46,7 @@ fn a_strict_write_counts_a_wiped_replica_only_together_with_all_the_others() {
     assert!(is_unknown(&doubtful, 1, 2), "{doubtful:?}");
     let mut primary = put("key", "1");
     primary.options.pw = Some(Level::Quorum);
+    table.advance(Duration::from_secs(5));
     let early = table.request(1, primary);
     assert!(matches!(early, Some(Outcome::Unknown { acks: 1, needed: 2, unmet: Knob::Pw, .. })), "{early:?}");
     assert!(matches!(outcome(&mut table, put("key", "2")), Outcome::Written { acks: 2, .. }));

@@ -35,9 +35,7 @@ impl fmt::Display for Holdup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         match self {
-            Holdup::Series => {
-                f.write_str("it has to wait for `sweep_every`, older requests or its disk before it joins the newest series")
-            }
+            Holdup::Series => f.write_str("it is waiting for `sweep_every`, older requests or its disk"),
             Holdup::LayoutChange => f.write_str("the layout is changing"),
             Holdup::Peers(nodes) => write!(f, "it is waiting for {}", names(nodes)),
             Holdup::Damage => f.write_str("it has a damaged table"),

@@ -69,8 +69,8 @@ impl Budget {
         Arc::new(Account { budget: self.clone(), number, bytes, orphaned, is_evicted, eviction })
     }
 
-    /// Returns whether closed connections have left so much work that no transaction may begin: once begun, it cannot be
-    /// cancelled. The limit on connections bounds the small accounts only while they are open.
+    /// Returns whether closed connections have left so much work that no transaction may begin. A transaction cannot
+    /// be cancelled, and the limit on connections bounds the small accounts only while they are open.
     pub fn has_many_orphans(&self) -> bool {
         self.orphaned.load(Ordering::Relaxed) > self.max / 4
     }

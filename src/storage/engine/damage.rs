@@ -203,7 +203,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a delete marker for every key in the suspect's ranges that is stored in a table older than `table`, unless
+    /// Returns a delete marker for every key in the damaged ranges that is stored in a table older than `table`, unless
     /// the filter of `table` rules the key out. The damaged blocks may have contained newer values or delete markers.
     fn shadows(
         &mut self,

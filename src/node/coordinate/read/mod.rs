@@ -193,12 +193,7 @@ impl Reads {
             return ctx.fact(Fact::FetchLate);
         };
         if read.tally.asks_keeper(node) {
-            // A stand-in may never answer this node as a replica, and would then stay overdue for ever.
-            if ctx.is_overdue(node)
-                && ctx.now.mono.since(read.started) <= prompt(ctx.config.consistency.timeout)
-            {
-                ctx.responses.reads.note(node, read.started, ctx.now.mono);
-            }
+            clear_overdue(node, read.started, ctx);
             match held {
                 Held::Siblings(hints) | Held::Hints(hints) => {
                     ctx.out.facts.extend((!hints.is_empty()).then_some(Fact::HintRead));
@@ -422,6 +417,14 @@ impl Reads {
         )?;
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, read)| read.is_open()), "finished reads are removed")
+    }
+}
+
+/// Records a prompt reply from an overdue `keeper`, which may never answer this node as a replica. The keeper may have
+/// been asked long after the read `started`, so a slow reply proves nothing.
+fn clear_overdue(keeper: NodeId, started: Instant, ctx: &mut Context) {
+    if ctx.is_overdue(keeper) && ctx.now.mono.since(started) <= prompt(ctx.config.consistency.timeout) {
+        ctx.responses.reads.note(keeper, started, ctx.now.mono);
     }
 }
 

@@ -253,9 +253,12 @@ fn a_retried_request_gets_the_result_of_its_first_attempt() {
     assert_eq!(proposer.results(), [1, 2]);
     proposer.id = id;
     proposer.add(3);
-    let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must query the state") };
     let holds = RegisterAnswer::Holds { state, is_vote: true };
-    (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
+    // This proposer has no copy of the state, so it asks twice.
+    for _ in 0..2 {
+        let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must query the state") };
+        (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
+    }
     assert_eq!(proposer.results(), [1]);
 }
 
