@@ -17,6 +17,9 @@ const FULL: usize = 80;
 pub const URGENT: usize = 90;
 /// A cluster shrinks if the load on the remaining members would stay below this threshold.
 const IDLE: usize = 50;
+/// A lull cancels this many times its length of high load. If it cancelled all of it, a member that keeps restarting
+/// under the load would prevent growth, because it reports no load at first.
+const LULL_COST: u64 = 8;
 
 /// The load that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
@@ -109,6 +112,8 @@ pub fn wanted_with(cluster: ClusterLoad, zones: &[ZoneLoad]) -> usize {
 pub struct Trend {
     /// The member count, the resize direction, and the time at which either last changed.
     steady: Option<((usize, Ordering), Instant)>,
+    /// For how long the load had been high when `steady` began, less the cost of the lulls since.
+    credit: Duration,
 }
 
 impl Trend {
@@ -121,10 +126,16 @@ impl Trend {
         now: Instant,
     ) -> usize {
         let state = (members, wanted.cmp(&members));
-        self.steady.take_if(|(steady, _)| *steady != state);
+        if let Some(((before, direction), since)) = self.steady.take_if(|(steady, _)| *steady != state) {
+            self.credit.0 = match direction {
+                _ if before != members => 0,
+                Ordering::Greater => self.credit.0.saturating_add(now.since(since).0).min(grow_after.0),
+                _ => self.credit.0.saturating_sub(now.since(since).0.saturating_mul(LULL_COST)),
+            };
+        }
         let (_, since) = *self.steady.get_or_insert((state, now));
-        let wait = if wanted > members { grow_after } else { shrink_after };
-        if now.since(since) >= wait { wanted } else { members }
+        let wait = if wanted > members { grow_after.0.saturating_sub(self.credit.0) } else { shrink_after.0 };
+        if now.since(since).0 >= wait { wanted } else { members }
     }
 }
 

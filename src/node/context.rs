@@ -428,12 +428,6 @@ impl<'a> Context<'a> {
         usual.max(self.queueing().min(prompt(timeout))).max(self.responses.least_patience(remote, timeout))
     }
 
-    /// Records that a request that began at `started` has timed out before its client got a reply.
-    pub fn note_timeout(&mut self, started: Instant) {
-        self.clients.note_timeout();
-        self.note_delay(started);
-    }
-
     /// Records that a request that began at `started` has timed out or is left with only the rest of its timeout.
     pub fn note_delay(&mut self, started: Instant) {
         let (now, timeout) = (self.now.mono, self.config.consistency.timeout);

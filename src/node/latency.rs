@@ -111,8 +111,10 @@ pub struct Foreground {
     slow: u32,
     /// Whether background work is in progress in this round. If so, the round's latencies are not added to `quiet`.
     is_busy: bool,
-    /// Whether a request has timed out since the last call to [`Foreground::suffer`].
-    timed_out: bool,
+    /// The number of requests that have timed out since the last call to [`Foreground::suffer`].
+    timeouts: u32,
+    /// The summed weight of the consecutive rounds with a few timeouts since the hand-off reached its slowest pace.
+    futile_for_timeouts: u32,
     /// The number of transfer pages that this node has sent or received in this round.
     pages: u32,
     /// Whether hints have been handed off in this round, and as slowly as possible.
@@ -164,12 +166,17 @@ impl Foreground {
 
     /// Records that a request has timed out.
     pub fn note_timeout(&mut self) {
-        self.timed_out = true;
+        self.timeouts = self.timeouts.saturating_add(1);
     }
 
     /// Returns whether client requests have timed out since the last call or are now much slower than in quiet periods.
+    /// A trickle of timeouts that outlasts the slowest hand-off has another cause, and no longer counts.
     pub fn suffer(&mut self) -> bool {
-        core::mem::take(&mut self.timed_out) | self.is_strained()
+        let (timeouts, before) = (core::mem::take(&mut self.timeouts), self.futile_for_timeouts);
+        let is_futile = (1..=self.recent / OUTLIERS).contains(&timeouts)
+            && (self.is_handoff_slowest || before >= RELEARNS_AFTER);
+        self.futile_for_timeouts = if is_futile { before.saturating_add(CLEARLY_FUTILE) } else { 0 };
+        timeouts > 0 && self.futile_for_timeouts < RELEARNS_AFTER || self.is_strained()
     }
 
     /// Records that this node has sent or received a transfer page. Returns whether the transfer should slow down:

@@ -20,7 +20,8 @@ use crate::node::message::Message;
 use crate::ring::layout::{LayoutId, Member};
 use crate::ring::placement::Placement;
 
-/// The number of gossip rounds that a member waits, per live member ahead of it, before proposing a resize.
+/// The number of gossip rounds that a member waits before proposing a resize, times the square of the number of live
+/// members ahead of it. Each proposal costs every voter a sync, so on slow disks, many proposers would stop each other.
 const TURN: usize = 3;
 /// The number of gossip rounds for which a slot counts as hot: enough for the notice to reach a thousand nodes.
 const HOT_ROUNDS: u64 = 20;
@@ -150,7 +151,11 @@ impl Scaling {
         self.waited = if orders.nodes.is_empty() { 0 } else { self.waited + 1 };
         let before =
             placement.layout().nodes().take_while(|&node| node != me).filter(|&node| view.usable(node));
-        if self.waited > 0 && self.waited > TURN * before.count() { orders } else { Orders::default() }
+        if self.waited > 0 && self.waited > TURN * before.count().saturating_pow(2) {
+            orders
+        } else {
+            Orders::default()
+        }
     }
 
     /// Returns the orders that add or remove spares to move the cluster towards its target size.
@@ -178,10 +183,13 @@ impl Scaling {
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
         let lacks_replicas = members.len() < placement.layout().n.into();
+        // With fewer than N zones, the first member of another zone would have to hold a copy of every key.
+        let has_all_zones = zones_of(placement).len() >= placement.layout().n.into();
         let useful = idle_spares(placement, view).into_iter().filter_map(|card| {
             let members = sizes.entry(&card.site.zone).or_insert_with(|| size(&card.site.zone));
             *members += 1;
             let is_needed = self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted);
+            let is_needed = is_needed && (has_all_zones || size(&card.site.zone) > 0);
             (lacks_replicas || is_needed).then_some((*members, card))
         });
         let mut useful: Vec<(usize, &Card)> = useful.collect();

@@ -4,8 +4,10 @@ use alloc::boxed::Box;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId};
+use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::latency::Access;
 use crate::node::message::Message;
 use crate::node::outbox::Reply;
 use crate::node::request::{Outcome, Rejection};
@@ -24,10 +26,30 @@ pub enum Asker {
 }
 
 impl Asker {
+    pub fn is(self, peer: NodeId) -> bool {
+        matches!(self, Asker::Peer { node, .. } if node == peer)
+    }
+
     /// Returns the context for a successful outcome: the result of `seal`, or an empty context if the asker needs none.
     pub fn context(self, seal: impl FnOnce() -> Bytes) -> Bytes {
         if matches!(self, Asker::PlainClient(_)) { Bytes::default() } else { seal() }
     }
+}
+
+/// Records the latency of a successful request, unless this node has issued it to delete an expired key. Background
+/// work yields only to clients.
+pub fn note_success(asker: Asker, access: Access, started: Instant, ctx: &mut Context) {
+    if !asker.is(ctx.me()) {
+        ctx.clients.note(access, ctx.now.mono.since(started));
+    }
+}
+
+/// Records that a request that began at `started` has timed out before its asker got a reply.
+pub fn note_timeout(asker: Asker, started: Instant, ctx: &mut Context) {
+    if !asker.is(ctx.me()) {
+        ctx.clients.note_timeout();
+    }
+    ctx.note_delay(started);
 }
 
 /// Sends the outcome of a request. Must be called exactly once per request.

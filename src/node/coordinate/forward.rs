@@ -22,7 +22,7 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{Consistency, Options};
 use crate::node::context::Context;
-use crate::node::coordinate::answer::{Asker, answer, relay};
+use crate::node::coordinate::answer::{Asker, answer, note_timeout, relay};
 use crate::node::coordinate::choose;
 use crate::node::coordinate::route::{Route, write_demands};
 use crate::node::errand::Errand;
@@ -301,7 +301,7 @@ impl Forwards {
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ForwardExpired);
-        ctx.note_timeout(forward.started);
+        note_timeout(forward.asker, forward.started, ctx);
         ctx.responses.writes.note_timeout(forward.to, forward.started, ctx.now.mono);
         ctx.end_wait(op, forward.late);
         answer(forward.asker, forward.unknown(), ctx);

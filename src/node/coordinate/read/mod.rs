@@ -39,7 +39,7 @@ use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
-use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answer::{Asker, answer, note_success, note_timeout};
 use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::found::found;
@@ -152,6 +152,7 @@ impl Reads {
             zone: zone.clone(),
             started,
             asked: started,
+            timed: 0,
             deadline,
             late: ctx.wait(op, ctx.patience(slot, ctx.responses.read_patience())),
             key: key.clone(),
@@ -210,9 +211,7 @@ impl Reads {
         if !read.tally.asks(node) {
             return ctx.fact(Fact::FetchLate);
         }
-        if node != ctx.me() && read.answers.iter().all(|known| known.0 != node) {
-            ctx.responses.reads.note(node, read.started, ctx.now.mono);
-        }
+        read.time(node, ctx);
         match held {
             Held::Refused => {
                 ctx.fact(Fact::FetchRefused);
@@ -319,7 +318,7 @@ impl Reads {
             read.replied = true;
             ctx.end_wait(op, read.late);
             if !matches!(outcome, Outcome::Rejected(_)) {
-                ctx.clients.note(Access::Read, ctx.now.mono.since(read.started));
+                note_success(read.asker, Access::Read, read.started, ctx);
             }
             answer(read.asker, outcome, ctx);
         }
@@ -391,7 +390,7 @@ impl Reads {
         }
         if !read.replied {
             ctx.end_wait(op, read.late);
-            ctx.note_timeout(read.started);
+            note_timeout(read.asker, read.started, ctx);
             answer(read.asker, read.failed(), ctx);
         }
         repair_replicas(&read, replica, ctx);
@@ -571,6 +570,7 @@ fn compare(read: &mut Read, op: OpId, node: NodeId, digest: Option<u128>, ctx: &
         Compared::Different => {
             ctx.fact(Fact::FingerprintDiffered);
             ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
+            read.allow_another_trip(op, node, ctx);
         }
         Compared::Early => {}
     }

@@ -3,8 +3,8 @@
 use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, Zone};
-use crate::base::limits::PerReplica;
+use crate::base::id::{NodeId, OpId, Zone};
+use crate::base::limits::{Mask, PerReplica};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
@@ -34,6 +34,8 @@ pub struct Read {
     pub started: Instant,
     /// The time at which the nodes were last queried.
     pub asked: Instant,
+    /// The replicas whose response times have been recorded.
+    pub timed: Mask,
     pub deadline: Instant,
     /// The time at which the read stops waiting for nodes that have not responded.
     pub late: Instant,
@@ -139,6 +141,26 @@ impl Read {
         behind
     }
 
+    /// Records the time of the first response from `node`. A second one has taken two round trips.
+    pub fn time(&mut self, node: NodeId, ctx: &mut Context) {
+        let bit = self.tally.replicas().mask(|it| it == node);
+        if node != ctx.me() && self.timed & bit == 0 {
+            ctx.responses.reads.note(node, self.started, ctx.now.mono);
+        }
+        self.timed |= bit;
+    }
+
+    /// Extends the wait if a full copy from a distant `node` cannot arrive within it. A stand-in would otherwise take
+    /// the place of a replica that is known to have other data.
+    pub fn allow_another_trip(&mut self, op: OpId, node: NodeId, ctx: &mut Context) {
+        let latest = self.started + self.consistency.timeout.divided(3).saturating_mul(2);
+        let needed = (ctx.now.mono + ctx.zone_distance(node).saturating_mul(3).divided(2)).min(latest);
+        if !self.replied && needed > self.late.max(ctx.now.mono) {
+            ctx.end_wait(op, self.late);
+            self.late = ctx.wait(op, needed.since(ctx.now.mono));
+        }
+    }
+
     /// Returns whether `merged` contains everything that the client has seen.
     ///
     /// A client that has read a missing key may have a floor from a replica that has left in the middle of a sweep, so
@@ -203,7 +225,7 @@ impl Read {
     /// quorum, which may consist of the very replicas that have no room for the key's new lifetime.
     fn is_enough_for_expiry(&self, goal: &Goal, ctx: &Context) -> bool {
         let holders = || self.tally.replicas().count(|node| goal.holders.contains(&node));
-        matches!(self.asker, Asker::Peer { node, .. } if node == ctx.me())
+        self.asker.is(ctx.me())
             && (holders() >= goal.merged.div_ceil(2).max(1) || goal.siblings.is_live(ctx.now.wall))
     }
 

@@ -36,7 +36,7 @@ use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
-use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answer::{Asker, answer, note_success, note_timeout};
 use crate::node::coordinate::register::evictions::{EvictionBatch, Evictions};
 use crate::node::coordinate::register::hand::Hand;
 use crate::node::coordinate::register::round::{
@@ -499,7 +499,7 @@ impl Registers {
         for (op, outcome) in round.take_outcomes() {
             if let Some(task) = self.tasks.remove(&op) {
                 let access = if task.request.command.is_write() { Access::Write } else { Access::Read };
-                ctx.clients.note(access, ctx.now.mono.since(task.started));
+                note_success(task.asker, access, task.started, ctx);
                 end(op, &task, with_replicas(outcome, replicas), ctx);
             }
         }
@@ -535,7 +535,7 @@ impl Registers {
     /// Times out a request.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(task) = self.tasks.remove(&op) else { return };
-        ctx.note_timeout(task.started);
+        note_timeout(task.asker, task.started, ctx);
         let key = &task.request.key;
         let Some(round) = self.rounds.get_mut(key) else {
             // No round could start, because a majority is undefined until the cluster has a layout.

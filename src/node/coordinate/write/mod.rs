@@ -28,7 +28,7 @@ use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
-use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::answer::{Asker, answer, note_success, note_timeout};
 use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::forward::{HandedBack, Way};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
@@ -289,6 +289,7 @@ impl Writes {
             zone: route.zone.clone(),
             started,
             deadline,
+            sent: started,
             late: started,
             key: request.key.clone(),
             slot: route.slot,
@@ -400,8 +401,8 @@ impl Writes {
             }
             Some(ack) => {
                 if node != ctx.me() {
-                    ctx.responses.writes.note(node, write.started, ctx.now.mono);
-                    ctx.note_round_trip(node, write.started);
+                    ctx.responses.writes.note(node, write.sent, ctx.now.mono);
+                    ctx.note_round_trip(node, write.sent);
                 }
                 if (ack == Ack::OnNewDisk || write.doubted == Some(node)) && !write.forgetful.contains(&node)
                 {
@@ -535,7 +536,7 @@ impl Writes {
             if write.kind == WriteKind::Plain && write.beside.is_some() {
                 return self.write_again(op, replica, ctx);
             }
-            ctx.clients.note(Access::Write, ctx.now.mono.since(write.started));
+            note_success(write.asker, Access::Write, write.started, ctx);
             reply(op, write, write.written(ctx.identity.cluster), ctx);
         } else if !write.replied && write.tally.is_hopeless() {
             // The write is stored locally and may still reach other replicas, so its outcome is unknown, regardless of
@@ -583,6 +584,7 @@ impl Writes {
             dot: numbered.dot,
             seen: numbered.seen,
             kind: WriteKind::Again,
+            sent: ctx.now.mono,
             tally: first.tally.afresh(),
             beside: None,
             unsent_hints: first.source.unsent_hints(),
@@ -710,7 +712,7 @@ fn kind(command: &Command) -> WriteKind {
 /// Reports an unknown outcome, unless the client has had its reply.
 fn time_out(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     if !write.replied {
-        ctx.note_timeout(write.started);
+        note_timeout(write.asker, write.started, ctx);
         reply(op, write, write.unknown(ctx.identity.cluster), ctx);
     }
 }

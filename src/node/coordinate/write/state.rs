@@ -31,6 +31,8 @@ pub struct WriteOp {
     /// The zone of the node that the client contacted.
     pub zone: Zone,
     pub started: Instant,
+    /// The start of the current round.
+    pub sent: Instant,
     pub deadline: Instant,
     /// The time at which the write stops waiting for nodes that have not responded.
     pub late: Instant,
