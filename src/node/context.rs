@@ -391,7 +391,8 @@ impl<'a> Context<'a> {
         self.remote_zone(node).is_some()
     }
 
-    fn remote_zone(&self, node: NodeId) -> Option<&'a Zone> {
+    /// Returns the zone of `node` if it is a member in another zone.
+    pub fn remote_zone(&self, node: NodeId) -> Option<&'a Zone> {
         Some(&self.placement?.member(node)?.site.zone).filter(|&zone| zone != self.zone())
     }
 

@@ -21,15 +21,33 @@ struct Fastest {
     before: Duration,
     current: Duration,
     began: Instant,
+    /// The distance when a node in the zone last competed for a register, or any shorter one since.
+    of_rival: Duration,
 }
 
 impl Distances {
     pub fn note(&mut self, zone: &Zone, took: Duration, now: Instant) {
-        match self.0.get_mut(zone) {
-            Some(fastest) if now.since(fastest.began) < PERIOD => fastest.current = fastest.current.min(took),
-            Some(fastest) => *fastest = Fastest { before: fastest.current, current: took, began: now },
-            None => drop(self.0.insert(zone.clone(), Fastest { before: took, current: took, began: now })),
+        let Some(fastest) = self.0.get_mut(zone) else {
+            let first = Fastest { before: took, current: took, began: now, of_rival: Duration::ZERO };
+            self.0.insert(zone.clone(), first);
+            return;
+        };
+        if now.since(fastest.began) >= PERIOD {
+            (fastest.before, fastest.current, fastest.began) = (fastest.current, took, now);
         }
+        (fastest.current, fastest.of_rival) = (fastest.current.min(took), fastest.of_rival.min(took));
+    }
+
+    /// Records that a node in `zone` competes for a register: it has asked for a promise.
+    pub fn note_rival(&mut self, zone: &Zone) {
+        let distance = self.of(zone);
+        self.0.get_mut(zone).into_iter().for_each(|fastest| fastest.of_rival = distance);
+    }
+
+    /// Returns the delay that is tolerated in a register's home in `zone`. A home with clients keeps choosing itself,
+    /// so avoiding it would cause duels. One without clients is best avoided, whether it is slow or has become distant.
+    pub fn of_rival(&self, zone: &Zone) -> Duration {
+        self.0.get(zone).map_or(Duration::ZERO, |fastest| fastest.of_rival)
     }
 
     /// Returns the round trip to `zone`, or zero if it is not known yet.

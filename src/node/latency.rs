@@ -117,6 +117,8 @@ pub struct Foreground {
     futile_for_timeouts: u32,
     /// The number of transfer pages that this node has sent or received in this round.
     pages: u32,
+    /// Whether a page has taken so long in this round that even a throttled transfer may fill the link.
+    pub has_slow_pages: bool,
     /// Whether hints have been handed off in this round, and as slowly as possible.
     pub is_handoff_slowest: bool,
     /// The summed [weight](Foreground::futility) of the consecutive rounds in which slowing down has not helped.
@@ -217,7 +219,11 @@ impl Foreground {
     /// The baseline is then outdated: the load has risen, or the requests now wait for a new or more distant peer.
     fn futility(&self) -> Option<u32> {
         let is_throttled = self.pages >= PAGES_MIN || self.pages == 0 && self.is_handoff_slowest;
-        let weight = if is_throttled { Some(CLEARLY_FUTILE) } else { (self.pages > 0).then_some(1) };
+        let weight = if is_throttled {
+            Some(CLEARLY_FUTILE)
+        } else {
+            (self.pages > 0 && !self.has_slow_pages).then_some(1)
+        };
         weight.filter(|_| self.is_strained() && self.slow > self.recent / 4)
     }
 
@@ -225,7 +231,7 @@ impl Foreground {
     /// takes less than `tolerated` never counts as slow.
     pub fn begin_round(&mut self, is_busy: bool, tolerated: Duration) {
         self.futile = self.futility().map_or(0, |weight| self.futile.saturating_add(weight));
-        (self.previous, self.recent, self.slow) = (self.recent, 0, 0);
+        (self.previous, self.recent, self.slow, self.has_slow_pages) = (self.recent, 0, 0, false);
         self.had_transferred = core::mem::take(&mut self.pages) > 0;
         self.is_busy = is_busy || self.had_transferred;
         self.served = [self.served[1], 0];

@@ -20,9 +20,11 @@ use crate::node::message::Message;
 use crate::ring::layout::{LayoutId, Member};
 use crate::ring::placement::Placement;
 
-/// The number of gossip rounds that a member waits before proposing a resize, times the square of the number of live
-/// members ahead of it. Each proposal costs every voter a sync, so on slow disks, many proposers would stop each other.
+/// The number of gossip rounds that a member waits before proposing a resize, per live member ahead of it. Each
+/// proposal costs every voter a sync, so on slow disks, many proposers would stop each other. The turns therefore
+/// lengthen, up to [`TURN_MAX`].
 const TURN: usize = 3;
+const TURN_MAX: usize = 12;
 /// The number of gossip rounds for which a slot counts as hot: enough for the notice to reach a thousand nodes.
 const HOT_ROUNDS: u64 = 20;
 
@@ -149,13 +151,9 @@ impl Scaling {
     pub fn due(&mut self, me: NodeId, placement: &Placement, view: &ClusterView) -> Orders {
         let orders = Orders { is_resize: true, ..self.orders(placement, view) };
         self.waited = if orders.nodes.is_empty() { 0 } else { self.waited + 1 };
-        let before =
-            placement.layout().nodes().take_while(|&node| node != me).filter(|&node| view.usable(node));
-        if self.waited > 0 && self.waited > TURN * before.count().saturating_pow(2) {
-            orders
-        } else {
-            Orders::default()
-        }
+        let may_propose = |&node: &NodeId| view.usable(node) && view.standing(node).join != Join::Manual;
+        let rank = placement.layout().nodes().take_while(|&node| node != me).filter(may_propose).count();
+        if self.waited > rank * (TURN * rank).min(TURN_MAX) { orders } else { Orders::default() }
     }
 
     /// Returns the orders that add or remove spares to move the cluster towards its target size.
@@ -183,13 +181,10 @@ impl Scaling {
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
         let lacks_replicas = members.len() < placement.layout().n.into();
-        // With fewer than N zones, the first member of another zone would have to hold a copy of every key.
-        let has_all_zones = zones_of(placement).len() >= placement.layout().n.into();
         let useful = idle_spares(placement, view).into_iter().filter_map(|card| {
             let members = sizes.entry(&card.site.zone).or_insert_with(|| size(&card.site.zone));
             *members += 1;
             let is_needed = self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted);
-            let is_needed = is_needed && (has_all_zones || size(&card.site.zone) > 0);
             (lacks_replicas || is_needed).then_some((*members, card))
         });
         let mut useful: Vec<(usize, &Card)> = useful.collect();
@@ -197,8 +192,9 @@ impl Scaling {
             // Each of these spares will hold a copy of every key, so the smallest zones go first.
             useful.order_by_key(|&(members, card)| (members, card.node));
         }
-        let joiners = useful.into_iter().map(|(_, card)| card).take(wanted - members.len());
-        Orders { nodes: joiners.map(|card| (card.node, Order::Join)).collect(), ..Orders::default() }
+        let joiners =
+            choose(useful.into_iter().map(|(_, card)| card).collect(), wanted - members.len(), placement);
+        Orders { nodes: joiners.iter().map(|card| (card.node, Order::Join)).collect(), ..Orders::default() }
     }
 
     /// Returns the cluster's load as seen by node `me`.
@@ -239,6 +235,23 @@ impl Scaling {
         }
         // A member that has been down since this node started is probably as full as the others.
         ClusterLoad { fill: total.fill * total.members / reports.max(1), ..total }
+    }
+}
+
+/// Returns the first `count` of the `spares`. While there are fewer than N zones, each holds a copy of every key, so
+/// the spares of a new zone are passed over if each would hold more than a member does now.
+fn choose<'a>(mut spares: Vec<&'a Card>, count: usize, placement: &Placement) -> Vec<&'a Card> {
+    let (zones, layout) = (zones_of(placement), placement.layout());
+    let (n, members) = (usize::from(layout.n), layout.members().len());
+    loop {
+        let chosen = &spares[..count.min(spares.len())];
+        let size = |zone: &Zone| chosen.iter().filter(|card| card.site.zone == *zone).count();
+        let is_too_small =
+            |zone: &&Zone| zones.len() < n && !zones.contains(zone) && size(zone) * n < members;
+        let Some(zone) = chosen.iter().map(|card| &card.site.zone).rfind(is_too_small) else {
+            return chosen.into();
+        };
+        spares.retain(|card| card.site.zone != *zone);
     }
 }
 

@@ -66,8 +66,8 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     let minority = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
     let mut slow = replicas.clone();
     slow.retain(|&mut node| {
-        let is_slow =
-            minority.contains(&node) || ctx.responses.is_swamped(node, ctx.zone_distance(node), ctx.now.mono);
+        let is_slow = minority.contains(&node)
+            || ctx.responses.is_swamped(node, rival_distance(node, ctx), ctx.now.mono);
         if is_ordinary { is_slow } else { ctx.responses.relapses.avoids(node, is_slow, ctx.now.mono) }
     });
     replicas.order_by_key(|&node| {
@@ -85,6 +85,10 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
         .filter(|home| *home != ctx.me() && !(is_ordinary && tried.contains(home)))
 }
 
+fn rival_distance(node: NodeId, ctx: &Context) -> Duration {
+    ctx.remote_zone(node).map_or(Duration::ZERO, |zone| ctx.responses.distances.of_rival(zone))
+}
+
 /// Returns the `replicas` that are too slow to be the home of a register. Within a zone, it does not matter whether
 /// they have ever been faster. If most replicas are slow, there are none, because each would otherwise choose itself.
 fn slow_minority(replicas: &[NodeId], ctx: &Context) -> PerReplica<NodeId> {
@@ -95,7 +99,7 @@ fn slow_minority(replicas: &[NodeId], ctx: &Context) -> PerReplica<NodeId> {
             .distance(node)
             .filter(|_| ctx.is_remote(node))
             .unwrap_or_default()
-            .max(ctx.zone_distance(node))
+            .max(rival_distance(node, ctx))
     };
     let took = |node| Duration(ctx.responses.latest(node, ctx.now.mono).0.saturating_sub(distance(node).0));
     let fast = || replicas.iter().filter(|&&node| ctx.usable(node) && took(node) <= limit.divided(2)).count();

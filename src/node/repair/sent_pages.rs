@@ -9,6 +9,7 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::repair::throttle;
 use crate::node::repair::transfer::ENTRY_OVERHEAD;
 use crate::node::replica::Replica;
 use crate::repair::allowance::Allowance;
@@ -70,7 +71,7 @@ impl SentPages {
         }
     }
 
-    pub fn on_pong(&mut self, from: NodeId, op: OpId, ctx: &Context) {
+    pub fn on_pong(&mut self, from: NodeId, op: OpId, ctx: &mut Context) {
         if let Some(recipient) = self.0.get_mut(&from)
             && recipient.ping.is_some_and(|ping| ping.0 <= op)
         {
@@ -85,9 +86,10 @@ impl SentPages {
 }
 
 impl PageRecipient {
-    fn confirm(&mut self, ctx: &Context) {
+    fn confirm(&mut self, ctx: &mut Context) {
         if let Some((_, at, bytes)) = self.ping.take() {
             self.allowance.note(bytes, ctx.now.mono.since(at), ctx.config.consistency.timeout);
+            throttle::note_page(ctx.now.mono.since(at), ctx);
         }
     }
 }

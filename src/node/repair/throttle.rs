@@ -34,6 +34,15 @@ pub fn page_bytes(node: NodeId, ctx: &Context) -> usize {
     page_bytes_max(ctx).min(scaled as usize)
 }
 
+/// Records how long a page took to arrive.
+pub fn note_page(took: Duration, ctx: &mut Context) {
+    ctx.clients.has_slow_pages |= took.saturating_mul(REST_MAX) > pause_max(ctx);
+}
+
+fn pause_max(ctx: &Context) -> Duration {
+    ctx.config.gossip_every.divided(4)
+}
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Throttle {
     /// The current delay after a page, as a multiple of the page's transfer time.
@@ -68,7 +77,8 @@ impl Throttle {
             self.turns = Some(1);
             ctx.fact(Fact::TransferSlowed);
         }
-        took.saturating_mul(self.rest).min(ctx.config.gossip_every.divided(4))
+        note_page(took, ctx);
+        took.saturating_mul(self.rest).min(pause_max(ctx))
     }
 }
 

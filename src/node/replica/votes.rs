@@ -31,6 +31,9 @@ pub fn on_ask(
         ctx.fact(Fact::OutdatedRefused);
         return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
     }
+    if let (RegisterAsk::Promise(_), Some(zone)) = (ask, ctx.remote_zone(from)) {
+        ctx.responses.distances.note_rival(zone);
+    }
     // Only a faulty node requests votes on a key that is not a register.
     let may_vote = placement.is_strong(key) && may_vote(slot_of(key), placement, replica, ctx);
     if let RegisterAsk::Accept(state) = ask
