@@ -143,7 +143,7 @@ mod tests {
                 bench.pass(timeout.divided(divisor));
                 bench.act(|_, ctx| {
                     ctx.waited = timeout;
-                    ctx.note_timeout(started);
+                    ctx.note_delay(started);
                     ctx.responses.congestion.sheds(ctx.now.mono, ctx.waited, timeout)
                 })
             })
