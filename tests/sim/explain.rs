@@ -131,6 +131,12 @@ fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
 }
 
 #[test]
+fn the_debugger_shows_the_members_of_the_layout() {
+    let shown = debug("scenarios/two-nodes.toml", "1", "goto 5s; show");
+    assert!(shown.contains(": n1 n2, N="), "{shown}");
+}
+
+#[test]
 fn quit_ends_a_list_of_commands() {
     assert_eq!(debug(LIGHT, "42", "show; quit; next"), debug(LIGHT, "42", "show"));
 }
