@@ -105,6 +105,26 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
 }
 
 #[test]
+fn a_refused_read_competes_at_once_only_with_its_own_nodes_promise() {
+    for (promised_to, competes) in [(1, true), (2, false)] {
+        let mut proposer = Proposer::new();
+        proposer.add(1);
+        let (op, state) = proposer.promise(&Arc::default());
+        proposer.accept(op);
+        proposer.begin(2, Command::Get { context: None });
+        let (look, _) = proposer.asked();
+        for (node, state) in [(1, state.clone()), (2, Arc::default()), (3, Arc::default())] {
+            proposer.answer(look, node, RegisterAnswer::Holds { state, is_vote: node < 3 });
+        }
+        let (repeat, _) = proposer.proposed();
+        let ballot = state.ballot().expect("a ballot");
+        let promise = RegisterBallot { round: ballot.round + 5, node: NodeId(promised_to), ..ballot };
+        (2..=3).for_each(|node| proposer.answer(repeat, node, RegisterAnswer::Refused(promise)));
+        assert_eq!(matches!(proposer.asked().1, RegisterAsk::Promise(_)), competes);
+    }
+}
+
+#[test]
 fn a_proposer_collects_the_votes_twice_only_if_it_has_no_copy_of_its_change() {
     for (has_copy, polls) in [(true, 1), (false, 2)] {
         let mut proposer = Proposer::new();
