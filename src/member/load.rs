@@ -200,10 +200,22 @@ mod tests {
         let mut follow =
             |busy, at| trend.follow((5, load(5, busy, 0).wanted()), Duration(10), Duration(100), Instant(at));
         assert_eq!(
-            [follow(90, 0), follow(60, 9), follow(90, 10), follow(90, 19), follow(90, 20)],
+            [follow(90, 0), follow(60, 8), follow(90, 10), follow(90, 19), follow(90, 20)],
             [5, 5, 5, 5, 8]
         );
         assert_eq!([follow(10, 30), follow(10, 129), follow(10, 130)], [5, 5, 4]);
+    }
+
+    #[test]
+    fn a_brief_lull_only_postpones_growth() {
+        let mut trend = Trend::default();
+        let mut follow = |busy, at| {
+            trend.follow((5, load(5, busy, 0).wanted()), Duration(100), Duration(999), Instant(at))
+        };
+        assert_eq!(
+            [follow(90, 0), follow(60, 90), follow(90, 91), follow(90, 108), follow(90, 109)],
+            [5, 5, 5, 5, 8]
+        );
     }
 
     proptest! {

@@ -113,10 +113,11 @@ fn a_refused_read_competes_at_once_only_with_its_own_nodes_promise() {
         proposer.accept(op);
         proposer.begin(2, Command::Get { context: None });
         let (look, _) = proposer.asked();
-        for (node, state) in [(1, state.clone()), (2, Arc::default()), (3, Arc::default())] {
-            proposer.answer(look, node, RegisterAnswer::Holds { state, is_vote: node < 3 });
+        let newer = changed(&state, 2, "2");
+        for (node, state) in [(3, state), (2, newer.clone()), (1, changed(&newer, 3, "3"))] {
+            proposer.answer(look, node, RegisterAnswer::Holds { state, is_vote: true });
         }
-        let (repeat, _) = proposer.proposed();
+        let (repeat, state) = proposer.proposed();
         let ballot = state.ballot().expect("a ballot");
         let promise = RegisterBallot { round: ballot.round + 5, node: NodeId(promised_to), ..ballot };
         (2..=3).for_each(|node| proposer.answer(repeat, node, RegisterAnswer::Refused(promise)));
