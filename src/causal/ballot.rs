@@ -11,6 +11,10 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::PROPOSERS_MAX;
 
+/// The number of values of `oldest` that a dissolved ballot distinguishes for each value of `newest`. Fewer layouts
+/// than this are ever in force.
+const RANKS_PER_VERSION: u32 = 8;
+
 /// The number that identifies an attempt to change a register. No two proposers ever use the same ballot, and each
 /// ballot corresponds to exactly one state.
 ///
@@ -42,6 +46,17 @@ impl RegisterBallot {
     /// the newest and oldest layouts currently in effect.
     pub fn is_outdated(self, versions: (u32, u32)) -> bool {
         (self.newest, self.oldest) < versions
+    }
+
+    /// Returns the ballot that replaces this one when its cluster [yields](crate::causal::renumber) to another. The
+    /// layout versions of the two clusters are unrelated, so the result ranks below every ballot of the survivor: no
+    /// layout has version 0. The dissolved cluster's ballots keep their order.
+    pub fn dissolved(self) -> RegisterBallot {
+        if self.newest == 0 {
+            return self;
+        }
+        let older_layouts = self.newest.saturating_sub(self.oldest).min(RANKS_PER_VERSION - 1);
+        RegisterBallot { newest: 0, oldest: self.newest.saturating_mul(RANKS_PER_VERSION) - older_layouts, ..self }
     }
 }
 
@@ -77,6 +92,12 @@ impl Accepted {
     /// Returns the ballots of the same state after it is re-proposed under `ballot`.
     pub fn repeated(&self, ballot: RegisterBallot) -> Accepted {
         Accepted { ballot, ..self.clone() }
+    }
+
+    /// Returns the ballots of the same state after its cluster has [dissolved](RegisterBallot::dissolved).
+    pub fn dissolved(&self) -> Accepted {
+        // The proposers have abandoned their requests, so none of them will look for its change.
+        Accepted { ballot: self.ballot.dissolved(), origin: self.origin.dissolved(), earlier: Vec::new() }
     }
 
     /// Returns whether the state includes the change proposed under `ballot`, which must be its proposer's latest
@@ -126,6 +147,15 @@ mod tests {
         for (round, node) in [(4, 2), (7, 1), (9, 2), (6, 4)] {
             assert_eq!(state.includes(ballot(round, node)), Some(false));
         }
+    }
+
+    #[test]
+    fn dissolved_ballots_keep_their_order_below_all_others() {
+        let of = |(newest, oldest, round)| RegisterBallot { newest, oldest, ..ballot(round, 1) };
+        let ballots = [(1, 1, 9), (7, 2, 8), (7, 6, 7), (7, 7, 1), (7, 7, 2), (200_007, 7, 1), (200_007, 200_007, 0)];
+        let dissolved = ballots.map(|it| of(it).dissolved());
+        assert!(dissolved.is_sorted_by(|one, next| one < next));
+        assert!(dissolved.iter().all(|&it| it < of((1, 1, 0)) && it.dissolved() == it));
     }
 
     #[test]

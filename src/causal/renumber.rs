@@ -7,6 +7,7 @@
 //! copies of a write, but renumbering the result collapses them into one.
 //!
 //! A register's revision rises above the floors too ([`register::renumbered`]), so it remains a valid fencing token.
+//! Its ballot falls below those of the surviving cluster, whose layout changes must outrank all earlier proposals.
 //!
 //! Without the floor, the clock needs an entry for the actor of every part. A set or map that has had too many actors
 //! therefore first moves its parts to a single one.
@@ -28,7 +29,9 @@ impl<V: Value> SiblingsOf<V> {
         // The removal of a member or field is recorded only in the clock, which must cover the new dot of a stale copy.
         let clock = self.clock();
         let mut dots = self.dots().chain(clock.entries().iter().chain(clock.cloud()).copied());
-        clock.floor() > 0 || dots.any(|dot| self.renumber(dot) != dot)
+        clock.floor() > 0
+            || dots.any(|dot| self.renumber(dot) != dot)
+            || self.ballot().is_some_and(|ballot| ballot.dissolved() != ballot)
     }
 
     /// Returns whether a floor can ever cover all the writes. If not, the key's tombstone is permanent.
@@ -42,7 +45,7 @@ impl<V: Value> SiblingsOf<V> {
     pub fn clashes_with(&self, other: &Siblings) -> bool {
         let (Some(own), Some(theirs)) = (self.ballot(), other.ballot()) else { return false };
         let has_value = if own < theirs { !self.is_deleted() } else { !other.is_deleted() };
-        own != theirs && has_value && is_taken_over(self.clock()) != is_taken_over(other.clock())
+        own.dissolved() != theirs.dissolved() && has_value && is_taken_over(self.clock()) != is_taken_over(other.clock())
     }
 
     fn renumber(&self, dot: Dot) -> Dot {
@@ -59,7 +62,10 @@ impl<V: Value> SiblingsOf<V> {
 impl Siblings {
     /// Returns the same values in a form that can be merged with the data of any cluster.
     pub fn renumbered(&self) -> Siblings {
-        let next = self.with_new_dots();
+        let mut next = self.with_new_dots();
+        if let Some(accepted) = self.accepted() {
+            next.accept(accepted.dissolved());
+        }
         // No sweep removes the new entries, so the clock must leave room for later writes.
         if next.clock().len() <= ACTORS_MAX / 2 { next } else { self.under_one_actor().with_new_dots() }
     }
@@ -220,6 +226,17 @@ mod tests {
         assert!(!state(2).renumbered().clashes_with(&taken) && !state(2).clashes_with(&state(1)));
         let mut skipped = state(1);
         assert!(!skipped.clashes_with(&taken) && skipped.merge(&taken) && !taken.clone().merge(&state(1)));
+    }
+
+    #[test]
+    fn a_register_of_the_surviving_cluster_beats_one_from_a_later_layout() {
+        let state = |value, version| {
+            let mut state = holding(value, Write { actor: register::ACTOR, ..write(1, 2) });
+            let ballot = RegisterBallot { newest: version, oldest: version, ..RegisterBallot::default() };
+            state.accept(Accepted::new(ballot, None));
+            state
+        };
+        assert!(state("dissolved", 7).renumbered().yields_to(&state("kept", 3)));
     }
 
     #[test]

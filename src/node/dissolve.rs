@@ -2,6 +2,8 @@
 //!
 //! - The two clusters have numbered their series independently, so one cluster's floor would cover the other's writes.
 //!   The node therefore [renumbers](crate::causal::renumber) its writes and discards its floors.
+//! - The same holds for layout versions, which ballots contain, so the node lowers the ballots of its registers and
+//!   promises.
 //! - The clusters may have different strong prefixes, and a key's stored form depends on whether the key is strong. A
 //!   strong key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must
 //!   not appear under a strong key. The node therefore drops keys stored in the wrong form (*misfits*), as well as any
@@ -23,12 +25,13 @@ use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::{OnDamage, ReadError};
 
-/// The keys and hints that have to be renumbered or dropped.
+/// The keys, hints and promises that have to be renumbered or dropped.
 pub struct Due {
     keys: Vec<Bytes>,
     /// Whether all the keys are dropped.
     drops_data: bool,
     hints: Vec<(NodeId, Bytes)>,
+    promises: Vec<Bytes>,
 }
 
 /// Finds the readable keys and hints that have to be prepared for a cluster with the given strong prefixes.
@@ -49,7 +52,8 @@ pub fn survey(
         true
     })?;
     let hints = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong))?;
-    Ok(Due { keys, drops_data, hints })
+    let promises = promises::undissolved(&mut replica.store, ctx.disk)?;
+    Ok(Due { keys, drops_data, hints, promises })
 }
 
 /// Prepares the keys and hints, then syncs the result. After an error, the node can try again, but some keys may
@@ -63,6 +67,8 @@ pub fn prepare(
 ) -> Result<(), StoreError> {
     prepare_keys(&due, strong, replica, ctx)?;
     prepare_hints(due.hints, strong, hints, replica, ctx)?;
+    // Dropping a key raises a promise, so the promises come last.
+    promises::dissolve(&due.promises, &mut replica.store, ctx.disk)?;
     promises::forget_swept_series(&mut replica.store, ctx.disk)?;
     replica.completeness.leave_cluster(&mut replica.store, ctx.disk)?;
     replica.store.discard_floor(ctx.disk)

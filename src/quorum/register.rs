@@ -79,6 +79,11 @@ pub struct Promise {
 }
 
 impl Promise {
+    /// Returns the record after its cluster has [dissolved](RegisterBallot::dissolved).
+    pub fn dissolved(self) -> Promise {
+        Promise { least: self.least.dissolved(), copied: self.copied.dissolved() }
+    }
+
     /// Returns the reply of a replica whose current state is `held`. If the reply is [`RegisterAnswer::Accepted`], the
     /// new state replaces `held`. All changes must be durable before the reply leaves the node.
     pub fn reply(&mut self, held: &Arc<Siblings>, ask: &RegisterAsk) -> RegisterAnswer {

@@ -42,6 +42,17 @@ pub fn raise(store: &mut Store, ctx: &mut Context) -> Position {
     load(store, ctx.disk).map_or(Position::default(), |_| store.appended())
 }
 
+/// [Dissolves](RegisterBallot::dissolved) the fence, and the promise that the next fence would have to exceed.
+pub fn dissolve(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    store.fence.promised = store.fence.promised.dissolved();
+    let fence = store.fence.ballot.or_else(|| store.note(keyspace::FENCE, disk).ok()).unwrap_or_default();
+    if fence.dissolved() != fence {
+        (store.fence.ballot, store.fence.is_unrecorded) = (Some(fence.dissolved()), true);
+        load(store, disk)?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,7 @@
 //! Stores this replica's promises for registers ([`Promise`]).
 
+use alloc::vec::Vec;
+
 use crate::base::bytes::Bytes;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
@@ -7,6 +9,7 @@ use crate::disk::Disk;
 use crate::node::replica::store::{Store, StoreError, is_swept_later};
 use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
+use crate::storage::{OnDamage, ReadError};
 
 /// The number of bytes of block cache per cached promise record. This ratio makes the two caches scale together.
 const CACHE_BYTES_PER_RECORD: u64 = 2_048;
@@ -139,6 +142,33 @@ pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, Store
     Ok(store.floor.series().max(store.note(keyspace::SWEPT_SERIES, disk)?))
 }
 
+/// Returns the keys whose readable promises have yet to be [dissolved](RegisterBallot::dissolved).
+pub fn undissolved(store: &mut Store, disk: &mut dyn Disk) -> Result<Vec<Bytes>, ReadError> {
+    let ((from, to), mut keys) = (keyspace::promises_range(), Vec::new());
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |engine_key, value| {
+        if keyspace::decode_value::<Promise>(value).is_ok_and(|promise| promise.dissolved() != promise) {
+            keys.extend(keyspace::parse_promise_key(engine_key).map(Bytes::new));
+        }
+        true
+    })?;
+    Ok(keys)
+}
+
+/// [Dissolves](RegisterBallot::dissolved) the promises for `keys` and those that apply to all registers.
+pub fn dissolve(keys: &[Bytes], store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    for key in keys {
+        if let Some(promise) = record(key, store, disk)? {
+            save(key, &promise.dissolved(), store, disk)?;
+        }
+    }
+    // The log carries these two notes if they exist, so a damaged table cannot hide them and must not delay the node.
+    let least = swept(store, disk).unwrap_or_default();
+    if least.dissolved() != least {
+        store.write(keyspace::SWEPT_BALLOT, &least.dissolved(), disk)?;
+    }
+    fence::dissolve(store, disk)
+}
+
 /// Discards the series recorded by [`inherit_swept`], because it is meaningless in another cluster.
 pub fn forget_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     store.engine.put(keyspace::SWEPT_SERIES, None, disk)?;
@@ -165,6 +195,28 @@ mod tests {
             for series in [7, 5] {
                 inherit_swept(series, &mut replica.store, ctx.disk).expect("the disk works");
                 assert_eq!(swept_series(&mut replica.store, ctx.disk).ok(), Some(7));
+            }
+        });
+    }
+
+    #[test]
+    fn no_promise_of_a_dissolved_cluster_binds_the_survivor() {
+        let ballot = RegisterBallot { newest: 7, oldest: 7, ..RegisterBallot::default() };
+        let keys = ["strong:kept", "strong:removed", "strong:other"].map(Bytes::from);
+        Bench::new(3).act(|replica, ctx| {
+            let store = &mut replica.store;
+            for key in &keys[..2] {
+                save(key, &Promise { least: ballot, copied: ballot }, store, ctx.disk).expect("the disk works");
+            }
+            remove(&keys[1], true, store, ctx.disk).expect("the disk works");
+            fence::raise(store, ctx);
+            let due = undissolved(store, ctx.disk).expect("the disk works");
+            dissolve(&due, store, ctx.disk).expect("the disk works");
+            assert_eq!(store.fence.promised.newest, 0);
+            store.fence = Default::default();
+            for key in &keys {
+                let promise = load(key, &Siblings::default(), store, ctx.disk).expect("the disk works");
+                assert_eq!((promise.least.newest, promise.copied.newest), (0, 0), "{key:?}");
             }
         });
     }

@@ -8,6 +8,7 @@
 //! - [`floors`]: a sweep ends only if every replica has every older write, and no replica then forgets one.
 //! - [`losses`]: a node with a new disk waits for the data, and peers help a node to recognise an old disk.
 //! - [`identifiers`]: a node reuses no ballot or tag, and no actor whose writes it may have lost.
+//! - [`ballots`]: a ballot contains no layout version from another cluster.
 //!
 //! It also compares what a node does with what the other nodes have told it:
 //!
@@ -26,6 +27,7 @@
 //! dots and series then lose their meaning.
 
 pub mod admission;
+pub mod ballots;
 pub mod claims;
 pub mod counters;
 pub mod floors;
@@ -62,6 +64,7 @@ use crate::repair::exchange::Exchange;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::protocol::ballots::Ballots;
 use crate::sim::judge::protocol::layouts::LayoutRules;
 use crate::sim::judge::protocol::own_writes::OwnWrites;
 use crate::sim::judge::protocol::requests::Requests;
@@ -83,6 +86,7 @@ pub struct Protocol {
     floors: Floors,
     losses: Losses,
     identifiers: Identifiers,
+    ballots: Ballots,
     stages: Stages,
     transfers: Transfers,
     layouts: LayoutRules,
@@ -104,6 +108,7 @@ impl Protocol {
             floors,
             losses,
             identifiers: Identifiers::default(),
+            ballots: Ballots::default(),
             stages,
             transfers,
             layouts,
@@ -129,6 +134,8 @@ impl Protocol {
         }
         let reused = self.identifiers.observe(observation, world);
         self.report(reused);
+        let foreign = self.ballots.observe(observation, world);
+        self.report(foreign);
         self.apply_rules(observation, world, ghost, stable);
     }
 

@@ -176,8 +176,8 @@ impl Registers {
         // Discard any cached state that a read-only round left in place. The new ballot may be the one that was
         // promised along with that state, and a ballot must never be used twice.
         self.hand.take(key);
-        // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
-        // ballot must outrank those ballots, so it adopts their versions.
+        // A ballot from a dissolved cluster may have kept its higher versions, for example in an unreadable block. The
+        // register would be stuck unless the new ballot adopted those versions.
         let (newest, oldest) = placement.history().versions().max((round.outbid.newest, round.outbid.oldest));
         let step = if round.disturbed > 0 && matches!(round.phase, RoundPhase::Pause) { LEAP } else { 1 };
         self.highest = self.highest.max(round.outbid.round).saturating_add(step);
