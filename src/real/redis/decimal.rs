@@ -74,7 +74,7 @@ fn read(text: &str) -> Option<Decimal> {
 /// Parses an unsigned number.
 fn decimal(text: &str) -> Option<Decimal> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i8>().ok()?),
+        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i16>().ok()?),
         None => (text, 0),
     };
     let (whole, part) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -133,6 +133,7 @@ mod tests {
             ("3", "-3", "0"),
             ("1e-17", "0", "0.00000000000000001"),
             ("-1e-17", "-1.5", "-1.50000000000000001"),
+            ("1", "5e-324", "1"),
             ("-1.25", "1.25", "0"),
             ("9000000000000000000", "9000000000000000000", "18000000000000000000"),
             ("1e20", "0.5", "100000000000000000000.5"),
@@ -140,7 +141,7 @@ mod tests {
         ] {
             assert_eq!(sum(a, b).as_deref(), Ok(expected));
         }
-        for wrong in ["", "x", "1 ", ".", "1e", "nan", "1e99", "1.2.3", "0x", "0x+1", "0x-1", "--1", "-"] {
+        for wrong in ["", "x", "1 ", ".", "1e", "nan", "1e99", "1e30000", "1.2.3", "0x", "0x+1", "0x-1", "--1", "-"] {
             assert!(sum(wrong, "0").is_err(), "{wrong}");
         }
         let most = "99999999999999999999999999999999999999";

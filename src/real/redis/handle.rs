@@ -115,9 +115,10 @@ impl Handle {
         }
     }
 
-    /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists.
+    /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists,
+    /// and the step has a read limit of its own.
     pub fn for_step(&self) -> Handle {
-        Handle { charge: self.charge.account.charge().into(), ..self.clone() }
+        Handle { charge: self.charge.account.charge().into(), read: Arc::default(), ..self.clone() }
     }
 
     /// Charges for keys that a listing keeps. Fails if the connection has been evicted.
@@ -199,7 +200,7 @@ impl Handle {
                 .any(|outcome| matches!(outcome, Outcome::Written { .. } | Outcome::Unknown { .. }));
             self.written.fetch_or(has_written, Ordering::Relaxed);
             let bytes: usize = some.iter().map(read_bytes).sum();
-            // The commands of a transaction share the limit, and a write that has been applied must not fail.
+            // A write that has been applied must not fail.
             if bytes > 0 && self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {
                 return Err(format!(
                     "ERR the command would read more than {READ_MAX} bytes: request fewer keys"
@@ -292,8 +293,7 @@ impl Handle {
         }
         let options = Options { r: Some(Level::Quorum), ..Options::default() };
         for keys in disputed.chunks(TOGETHER) {
-            // The values are dropped at once, so they do not count towards the command's read limit.
-            let node = Handle { read: Arc::default(), ..self.with(options.clone()).for_step() };
+            let node = self.with(options.clone()).for_step();
             let get = |key: &Bytes| node.request(key, Command::Get { context: None });
             for (key, outcome) in
                 keys.iter().zip(node.ask(keys.iter().map(get).collect()).await.unwrap_or_default())

@@ -173,7 +173,9 @@ impl OneKey {
     fn expire(&mut self, unit: Unit, time: &[u8], options: &[&[u8]]) -> Result<Value, String> {
         let (conditions, until) = (Conditions::parse(options)?, unit.time(time, "expire")?);
         let is_set = self.value.is_some() && conditions.allow(self.until, until);
-        self.until = if is_set { Some(until) } else { self.until };
+        if is_set {
+            (self.until, self.is_written) = (Some(until), true);
+        }
         Ok(Value::Integer(is_set.into()))
     }
 
@@ -195,6 +197,14 @@ fn unknown(name: &str) -> String {
 mod tests {
     use super::*;
     use std::vec::Vec;
+
+    #[test]
+    fn setting_the_same_expiry_time_again_counts_as_a_write() {
+        let (value, until) = (Some("v".into()), Some(WallTime(4_000_000_000_000_000_000)));
+        let mut one = OneKey { key: "k".into(), value, until, value_max: 8, is_written: false };
+        assert_eq!(one.call(&[b"EXPIREAT", b"k", b"4000000000"]), Ok(Value::Integer(1)));
+        assert!(one.is_written && one.until == until);
+    }
 
     #[test]
     fn the_commands_behave_like_their_redis_counterparts() {

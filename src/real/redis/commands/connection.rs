@@ -52,7 +52,8 @@ pub const TABLE: &[Spec] = &[
         .differs(
             "The commands run in order at `EXEC`, but without isolation: other clients can read and write between \
              them. The transaction is a single, isolated change if it runs only string commands on one key, \
-             which must begin with `strong:`. An invalid option aborts the transaction. With \
+             which must begin with `strong:`. An invalid option aborts the transaction, as does a command that \
+             concerns the connection, such as `HELLO` or `CLIENT SETNAME`. With \
              `redis.transactions = \"refused\"`, `EXEC` fails instead; `\"pipelined\"` keeps the order only per key.",
         ),
     Spec::new("EXEC", 1, "noscript loading stale", NONE, |_| Ok(Action::Transaction(Step::Exec)))

@@ -55,7 +55,8 @@ pub const TABLE: &[Spec] = &[
     Spec::new("RENAME", 3, "write", TWO, rename).but(
         "The value briefly exists under both keys, and an `EXPIRE` on another node can be lost. Concurrent \
          renames of one key can each leave a copy; if the key is strong, only one gets `OK`. A rename that loses \
-         to a delete also leaves its copy. If clients change both keys meanwhile, the command can fail and keep both.",
+         to a delete also leaves its copy. If clients keep changing the source through other nodes, the command can \
+         fail and keep both keys; drain a busy counter with `GETDEL` instead.",
     ),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),

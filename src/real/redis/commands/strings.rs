@@ -67,7 +67,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("INCRBYFLOAT", 3, "write denyoom fast", ONE, incrbyfloat)
         .differs(
             "Sums are exact, whereas Redis may round the last few digits. Numbers can have up to 38 digits before \
-             the decimal point, and hexadecimal numbers must be integers. See also `APPEND`.",
+             the decimal point and 17 after it, and hexadecimal numbers must be integers. See also `APPEND`.",
         ),
     Spec::new("STRLEN", 2, "readonly fast", ONE, |args| {
         Ok(show_text(args[0], |text| Value::Integer(text.len() as i64)))
