@@ -14,6 +14,8 @@ use crate::base::limits::PROPOSERS_MAX;
 /// The number of values of `oldest` that a dissolved ballot distinguishes for each value of `newest`. Fewer layouts
 /// than this are ever in force.
 const RANKS_PER_VERSION: u32 = 8;
+/// The bit of `oldest` that marks the dissolved ballot of a register that had come from yet another cluster.
+const DISSOLVED_AGAIN: u32 = 1 << 31;
 
 /// The number that identifies an attempt to change a register. No two proposers ever use the same ballot, and each
 /// ballot corresponds to exactly one state.
@@ -56,7 +58,13 @@ impl RegisterBallot {
             return self;
         }
         let older_layouts = self.newest.saturating_sub(self.oldest).min(RANKS_PER_VERSION - 1);
-        RegisterBallot { newest: 0, oldest: self.newest.saturating_mul(RANKS_PER_VERSION) - older_layouts, ..self }
+        let rank = self.newest.saturating_mul(RANKS_PER_VERSION).min(DISSOLVED_AGAIN - 1) - older_layouts;
+        RegisterBallot { newest: 0, oldest: rank, ..self }
+    }
+
+    /// Returns whether the ballot stems from a [dissolved](RegisterBallot::dissolved) cluster.
+    pub fn is_dissolved(self) -> bool {
+        self.newest == 0 && self.oldest > 0
     }
 }
 
@@ -94,10 +102,15 @@ impl Accepted {
         Accepted { ballot, ..self.clone() }
     }
 
-    /// Returns the ballots of the same state after its cluster has [dissolved](RegisterBallot::dissolved).
-    pub fn dissolved(&self) -> Accepted {
+    /// Returns the ballots of the same state after its cluster has [dissolved](RegisterBallot::dissolved). If that
+    /// cluster had `taken_over` the register, its own changes still have to outrank the state that it was given.
+    pub fn dissolved(&self, taken_over: bool) -> Accepted {
+        let mut ballot = self.ballot.dissolved();
+        if taken_over && ballot != self.ballot {
+            ballot.oldest |= DISSOLVED_AGAIN;
+        }
         // The proposers have abandoned their requests, so none of them will look for its change.
-        Accepted { ballot: self.ballot.dissolved(), origin: self.origin.dissolved(), earlier: Vec::new() }
+        Accepted { ballot, origin: ballot, earlier: Vec::new() }
     }
 
     /// Returns whether the state includes the change proposed under `ballot`, which must be its proposer's latest
@@ -152,7 +165,8 @@ mod tests {
     #[test]
     fn dissolved_ballots_keep_their_order_below_all_others() {
         let of = |(newest, oldest, round)| RegisterBallot { newest, oldest, ..ballot(round, 1) };
-        let ballots = [(1, 1, 9), (7, 2, 8), (7, 6, 7), (7, 7, 1), (7, 7, 2), (200_007, 7, 1), (200_007, 200_007, 0)];
+        let ballots =
+            [(1, 1, 9), (7, 2, 8), (7, 6, 7), (7, 7, 1), (7, 7, 2), (200_007, 7, 1), (200_007, 200_007, 0)];
         let dissolved = ballots.map(|it| of(it).dissolved());
         assert!(dissolved.is_sorted_by(|one, next| one < next));
         assert!(dissolved.iter().all(|&it| it < of((1, 1, 0)) && it.dissolved() == it));

@@ -45,7 +45,9 @@ impl<V: Value> SiblingsOf<V> {
     pub fn clashes_with(&self, other: &Siblings) -> bool {
         let (Some(own), Some(theirs)) = (self.ballot(), other.ballot()) else { return false };
         let has_value = if own < theirs { !self.is_deleted() } else { !other.is_deleted() };
-        own.dissolved() != theirs.dissolved() && has_value && is_taken_over(self.clock()) != is_taken_over(other.clock())
+        own.dissolved() != theirs.dissolved()
+            && has_value
+            && is_taken_over(self.clock()) != is_taken_over(other.clock())
     }
 
     fn renumber(&self, dot: Dot) -> Dot {
@@ -64,7 +66,7 @@ impl Siblings {
     pub fn renumbered(&self) -> Siblings {
         let mut next = self.with_new_dots();
         if let Some(accepted) = self.accepted() {
-            next.accept(accepted.dissolved());
+            next.accept(accepted.dissolved(is_taken_over(self.clock())));
         }
         // No sweep removes the new entries, so the clock must leave room for later writes.
         if next.clock().len() <= ACTORS_MAX / 2 { next } else { self.under_one_actor().with_new_dots() }

@@ -13,6 +13,7 @@
 //! session whose lifetime is extended with every request therefore has only one entry.
 
 mod backlog;
+mod deferred;
 mod steady_clock;
 mod window;
 
@@ -26,6 +27,7 @@ use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
 use crate::node::expiry::backlog::{ExpiryBacklog, answers_reads};
+use crate::node::expiry::deferred::DeferredKeys;
 use crate::node::expiry::steady_clock::SteadyClock;
 use crate::node::expiry::window::{Success, Window};
 use crate::node::fact::Fact;
@@ -55,6 +57,7 @@ pub struct ExpiredKeys {
     open: SortedMap<OpId, ExpiryStep>,
     pass: Option<ExpiryPass>,
     backlog: ExpiryBacklog,
+    deferred: DeferredKeys,
     clock: SteadyClock,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
@@ -120,13 +123,14 @@ impl ExpiredKeys {
         for (until, key) in entries {
             let DueKey { ended, bytes, is_kept } = examine(&key, until, pass.due, replica, ctx);
             let absent = ended.and_then(|_| absent_replica(&key, ctx));
+            let own = ended.filter(|&ended| has_turn(&key, ended, pass.due, ctx));
             if is_kept && (absent.is_some() || pass.end < pass.due) {
                 self.backlog.add(until, absent);
-            } else if is_kept {
+            } else if is_kept && (own.is_some() || !self.deferred.add(until, pass.due)) {
                 replica.store.expires_from = replica.store.expires_from.min(until);
             }
             // A key can have several index entries, but one read is enough.
-            if let Some(ended) = ended.filter(|&ended| has_turn(&key, ended, pass.due, ctx))
+            if let Some(ended) = own
                 && !self.open.values().any(|open| open.key == key)
             {
                 let is_urgent = is_crowded(replica, ctx) || ended <= overdue(pass.due);
@@ -165,7 +169,9 @@ impl ExpiredKeys {
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
     fn next_pass(&mut self, replica: &mut Replica, ctx: &Context) -> ExpiryPass {
         let due = due(ctx);
-        if let Some(from) = self.backlog.release(is_crowded(replica, ctx), ctx) {
+        let released =
+            [self.backlog.release(is_crowded(replica, ctx), ctx), self.deferred.release(ctx.now.mono)];
+        for from in released.into_iter().flatten() {
             replica.store.expires_from = replica.store.expires_from.min(from);
         }
         let (from, end) = match self.backlog.take_before(overdue(due)) {
@@ -181,10 +187,16 @@ impl ExpiredKeys {
             return self.window.note_failure();
         }
         let (timeout, trips) = (ctx.config.consistency.timeout, round_trips(&step.key, ctx));
+        // The deletion of a distant register needs most of the timeout even on idle nodes.
+        let longest = if ctx.is_strong(&step.key) {
+            timeout.divided(SLOW).saturating_mul(SLOW - 1)
+        } else {
+            timeout.divided(2)
+        };
         let success = Success {
             took: (ctx.now.mono + timeout).since(step.deadline),
             unloaded: trips,
-            limit: trips.clamp(timeout.divided(SLOW), timeout.divided(2)),
+            limit: trips.clamp(timeout.divided(SLOW), longest),
             needed_all: step.level == Level::All,
         };
         self.window.note_success(success, self.open.len() + 1, ctx.config.limits.expired_deleted);
@@ -346,9 +358,12 @@ fn round_trips(key: &Bytes, ctx: &Context) -> Duration {
 
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
 fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool {
-    let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
+    let slot = slot_of(key);
+    let replicas = ctx.placement.map(|placement| placement.replicas(slot)).unwrap_or_default();
     // Turns only save work, so it is safe to pass over a replica that turns out to trust its clock.
-    let can_delete = |node| ctx.responds(node) && !ctx.clocks.is_peer_wrong(node, ctx.config, ctx.now);
+    let can_delete = |node| {
+        ctx.responds(node) && !ctx.gains(node, slot) && !ctx.clocks.is_peer_wrong(node, ctx.config, ctx.now)
+    };
     let rank = replicas.iter().filter(|&&node| can_delete(node)).position(|&node| node == ctx.me());
     rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }

@@ -98,7 +98,10 @@ fn each_command_of_a_transaction_has_its_own_read_limit() {
     let (mut client, count) = (node.connect(), 1_400);
     client.insist(&["MULTI"]);
     (0..count).for_each(|_| assert!(!client.call(&["STRLEN", "large"]).is_error()));
-    assert_eq!(client.call(&["EXEC"]), Value::Array((0..count).map(|_| Value::Integer(VALUE as i64)).collect()));
+    assert_eq!(
+        client.call(&["EXEC"]),
+        Value::Array((0..count).map(|_| Value::Integer(VALUE as i64)).collect())
+    );
 }
 
 #[test]

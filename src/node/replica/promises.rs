@@ -206,7 +206,8 @@ mod tests {
         Bench::new(3).act(|replica, ctx| {
             let store = &mut replica.store;
             for key in &keys[..2] {
-                save(key, &Promise { least: ballot, copied: ballot }, store, ctx.disk).expect("the disk works");
+                save(key, &Promise { least: ballot, copied: ballot }, store, ctx.disk)
+                    .expect("the disk works");
             }
             remove(&keys[1], true, store, ctx.disk).expect("the disk works");
             fence::raise(store, ctx);

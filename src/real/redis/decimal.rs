@@ -141,7 +141,9 @@ mod tests {
         ] {
             assert_eq!(sum(a, b).as_deref(), Ok(expected));
         }
-        for wrong in ["", "x", "1 ", ".", "1e", "nan", "1e99", "1e30000", "1.2.3", "0x", "0x+1", "0x-1", "--1", "-"] {
+        for wrong in
+            ["", "x", "1 ", ".", "1e", "nan", "1e99", "1e30000", "1.2.3", "0x", "0x+1", "0x-1", "--1", "-"]
+        {
             assert!(sum(wrong, "0").is_err(), "{wrong}");
         }
         let most = "99999999999999999999999999999999999999";

@@ -153,7 +153,7 @@ impl HintLedger {
         self.dropped += 1;
         let mut seats = self.seats.get(key).into_iter().flatten().filter(|dot| clock.covers(**dot));
         let lost = seats.find(|dot| !is_known(replicas, &|held| held.covers(**dot)));
-        if let Some(dot) = lost.filter(|dot| !stable.is_hinted(replicas, key, **dot)) {
+        if let Some(dot) = lost.filter(|dot| !stable.is_hinted(key, **dot)) {
             let why = format!("which was the last copy of the acknowledged write {dot}");
             let text = || format!("{} {}, {why}", node.id(), told("dropped", deleted));
             self.findings.add(|| Finding::new("last-copy-dropped", text()).key(key).on([node.id(), *target]));

@@ -280,9 +280,11 @@ impl StableStorage {
         !hints.is_empty() && kept.any(|hint| hint.clock.covers(dot))
     }
 
-    /// Returns whether any disk holds the write `dot` in a hint for one of `targets`.
-    pub fn is_hinted(&self, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
-        (0..self.disks.len()).any(|number| self.has_hint(number, targets, key, dot))
+    /// Returns whether any disk holds the write `dot` in a hint. The hint's target may be a former replica, in
+    /// which case the keeper delivers it to the current ones.
+    pub fn is_hinted(&self, key: &Bytes, dot: Dot) -> bool {
+        let mut hints = self.disks.iter().flat_map(|disk| disk.hints.iter());
+        hints.any(|((_, hinted), state)| hinted == key && state.clock.covers(dot))
     }
 
     /// Finds the first host with a hint on its disk. Returns the host's index and the hint's target, key and clock.

@@ -162,7 +162,7 @@ fn is_free(draft: &Draft) -> bool {
 fn choose_kind(draft: &Draft) -> Option<Value> {
     let is_free = is_free(draft);
     // The parts of a drill or a trial are tuned to each other, so the file's settings would defeat them.
-    if is_free && trial::is_sloppy(draft) {
+    if is_free && (trial::is_sloppy(draft) || trial::is_regional(draft)) {
         return Some(TRIAL.into());
     }
     if is_free && draws::percent(&mut draft.stream("draw", "drill", 0), 25) {

@@ -302,7 +302,7 @@ impl Registers {
             return self.rounds.get_mut(key).into_iter().for_each(|round| round.is_confirming = true);
         }
         match &round.phase {
-            RoundPhase::Look => match round.poll.agreed() {
+            RoundPhase::Look => match round.poll.agreed().or_else(|| handed_over(&round.poll)) {
                 Some(state) => self.looked(key, &state, replica, ctx),
                 None if is_late || round.poll.waits_for().iter().all(|&node| !ctx.responds(node)) => {
                     // The replicas disagree, so at least one of them has a state, and the newest state has a ballot.
@@ -608,6 +608,12 @@ impl Registers {
 /// Returns whether a ballot predates the latest change to the layouts in force. Replicas reject such ballots.
 fn is_outdated(ballot: RegisterBallot, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|placement| ballot.is_outdated(placement.history().versions()))
+}
+
+/// Returns the newest state if it stems from a dissolved cluster, in which case this cluster has chosen none. A read must
+/// not propose such a state, or it would outrank a later one that has yet to be handed over.
+fn handed_over(poll: &Poll) -> Option<Arc<Siblings>> {
+    poll.newest().filter(|state| state.ballot().is_some_and(RegisterBallot::is_dissolved))
 }
 
 /// Returns whether `state` is so old that no rival seems to be changing the register.

@@ -12,6 +12,7 @@ use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::protocol::subject::Subject;
 use crate::sim::world::fault::FaultKind;
+use crate::sim::world::host::host_of;
 
 const NAMES: [&str; 4] = ["numbered", "delivered", "compared", "known"];
 /// How long a sweep must wait for a silent leaver, less a margin for clock drift.
@@ -54,7 +55,12 @@ impl Stages {
         let before = core::mem::replace(&mut sweeper.placement, placement.cloned());
         sweeper.stages = None;
         let Some((before, after)) = before.zip(placement) else { return };
-        for node in before.layout().nodes().filter(|&node| after.layout().member(node).is_none()) {
+        // An outsider that has missed a layout cannot tell whether a node left in good order.
+        let is_informed = after.history().versions().1 <= before.id().version + 1
+            || before.history().nodes().into_iter().any(|node| host_of(node) == Some(host));
+        for node in
+            before.layout().nodes().filter(|&node| is_informed && after.layout().member(node).is_none())
+        {
             sweeper.leavers.insert(node, (after.id().version, now));
         }
         let layouts = || before.history().layouts().iter().chain(after.history().layouts());

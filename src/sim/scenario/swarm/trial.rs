@@ -3,12 +3,14 @@
 //! Amid arbitrary faults, a world can only demand correct replies and an eventual recovery. A node that sends all its
 //! data twice passes such a test. A trial therefore has only one difficulty, and expects what the manual promises for
 //! it. The seed draws the cluster, the sizes, the speeds and the victims. Most timings keep their default values.
-//! Some trials combine two difficulties; see [pairs]. Others only reach a rare state; see [extremes].
+//! Some trials combine two difficulties; see [pairs]. Others only reach a rare state; see [extremes]. Yet others
+//! span continents; see [regions].
 
 mod changes;
 mod extremes;
 mod loads;
 mod pairs;
+mod regions;
 mod setup;
 
 use std::format;
@@ -64,6 +66,15 @@ const EXTREMES: [fn(&mut Stream) -> TrialSetup; 5] = [
     extremes::overdue_sweep,
 ];
 
+const REGIONS: [fn(&mut Stream) -> TrialSetup; 5] =
+    [regions::healthy, regions::healthy, regions::failure, regions::failure, regions::longer_routes];
+
+/// Returns whether the seed's world is one of the trials in [regions]. They get a share of all worlds, because no other
+/// world has such long round trips.
+pub fn is_regional(draft: &Draft) -> bool {
+    percent(&mut draft.stream("trial", "regions", 0), 4)
+}
+
 /// Returns whether the seed's trial is one of the [extremes], unless the world has a casualty.
 fn is_extreme(draft: &Draft) -> bool {
     percent(&mut draft.stream("trial", "extreme", 0), 12)
@@ -97,6 +108,8 @@ pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
     // A casualty would stop the clients before they have overwritten an oversized key.
     let trials: &[fn(&mut Stream) -> TrialSetup] = if is_sloppy(draft) {
         &[pairs::stale_coordinator]
+    } else if is_regional(draft) {
+        &REGIONS
     } else if is_extreme(draft) && !has_casualty {
         &EXTREMES
     } else if is_pair(draft) {
@@ -125,7 +138,9 @@ mod tests {
     #[test]
     fn every_pair_and_extreme_is_a_valid_scenario() {
         let drafts = (0..600).map(|seed| Draft::new(seed, toml::Table::new()));
-        for mut draft in drafts.filter(|draft| is_pair(draft) || is_extreme(draft) || is_sloppy(draft)) {
+        for mut draft in drafts
+            .filter(|draft| is_pair(draft) || is_extreme(draft) || is_sloppy(draft) || is_regional(draft))
+        {
             draw(&mut draft, false).expect("an empty file is valid");
             let text = draft.text();
             assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
