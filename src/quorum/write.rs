@@ -39,8 +39,8 @@ pub enum Proof {
     /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator queries
     /// all replicas.
     Either,
-    /// The disks of a majority of the replicas, because another node assigned the dot.
-    Majority,
+    /// The disk of the other node that assigned the dot, or the disks of a majority of the replicas.
+    Foreign(NodeId),
 }
 
 /// A node that was sent a hint for a replica.
@@ -372,9 +372,9 @@ impl WriteTally {
         let is_own = durable & own != 0 || self.stand_ins.iter().any(is_hinted);
         match self.record {
             Proof::Either => is_own || self.replicas.is_majority(others, 0),
-            Proof::Majority => {
+            Proof::Foreign(issuer) => {
                 let as_stand_in = u8::from(is_own && own == 0);
-                self.replicas.is_majority(others | (durable & own), as_stand_in)
+                durable & self.replicas.bit(issuer) != 0 || self.replicas.is_majority(others | (durable & own), as_stand_in)
             }
         }
     }

@@ -124,11 +124,14 @@ impl Coordinator {
         let is_register = placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n);
         let consistency = if is_register { of_registers(&consistency) } else { consistency };
         let (hops, is_write) = (way.hops, request.command.is_write());
-        if is_write && hops > 0 && placement.owns(ctx.me(), slot) {
+        if (is_write || is_register) && hops > 0 && placement.owns(ctx.me(), slot) {
             choose::hand_back(route, &request.key, !way.may_hand_back(), &consistency, replica, ctx)?;
         }
-        let is_for_home =
-            hops == 0 && if is_register { is_write } else { is_for_home(&request, route, &consistency) };
+        let is_for_home = hops == 0
+            && match is_register {
+                true => self.registers.is_for_home(asker, &request, &way, ctx),
+                false => is_for_home(&request, route, &consistency),
+            };
         let home = || is_for_home.then(|| choose::home(route, &request.key, &way.tried, ctx)).flatten();
         if let to @ Some(_) = way.insists_on.or_else(home) {
             return self.forwards.begin(asker, &way, route, request, consistency, to, ctx);

@@ -27,8 +27,7 @@ impl Registers {
         ctx: &mut Context,
     ) -> bool {
         let mut tasks = round.tasks.iter().filter_map(|op| self.tasks.get(op));
-        let has_write = tasks.clone().any(|task| task.request.command.is_write());
-        let Some(state) = (has_write && !round.is_confirming).then(|| chosen(round)).flatten() else {
+        let Some(state) = (self.has_write(&round.tasks) && !round.is_confirming).then(|| chosen(round)).flatten() else {
             return false;
         };
         let is_retry =

@@ -18,6 +18,7 @@
 
 pub mod change;
 mod confirmation;
+mod contention;
 pub mod evictions;
 pub mod hand;
 pub mod round;
@@ -37,6 +38,8 @@ use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer, note_success, note_timeout};
+use crate::node::coordinate::forward::Way;
+use crate::node::coordinate::register::contention::Contention;
 use crate::node::coordinate::register::evictions::{EvictionBatch, Evictions};
 use crate::node::coordinate::register::hand::Hand;
 use crate::node::coordinate::register::round::{
@@ -79,11 +82,22 @@ pub struct Registers {
     questions: SortedMap<OpId, Bytes>,
     hand: Hand,
     evictions: Evictions,
+    contention: Contention,
     /// The highest ballot round that this node has used or learned of.
     highest: u64,
 }
 
 impl Registers {
+    /// Returns whether the register's home should process a request that has not been forwarded to this node.
+    pub fn is_for_home(&mut self, asker: Asker, request: &Request, way: &Way, ctx: &Context) -> bool {
+        if request.command.is_write() {
+            self.contention.prolong(&request.key, ctx.now.mono);
+            return true;
+        }
+        // If the home has handed a read back, this node is more likely to succeed than the next replica.
+        way.tried.is_empty() && !asker.is(ctx.me()) && self.contention.covers(&request.key, ctx.now.mono)
+    }
+
     /// Starts or queues a request that reached its first node `age` ago.
     pub fn begin(
         &mut self,
@@ -120,8 +134,7 @@ impl Registers {
     /// Starts a round with the given tasks.
     fn start(&mut self, key: &Bytes, tasks: Vec<OpId>, replica: &mut Replica, ctx: &mut Context) {
         let Ok(poll) = poll(key, ctx) else { return };
-        let mut writes = tasks.iter().filter_map(|op| self.tasks.get(op));
-        let changes = writes.any(|task| task.request.command.is_write());
+        let changes = self.has_write(&tasks);
         self.rounds.insert(key.clone(), Box::new(Round::new(tasks, poll, ctx.now.mono)));
         if !changes {
             return self.ask(key, RoundPhase::Look, ctx);
@@ -451,6 +464,11 @@ impl Registers {
         }
     }
 
+    /// Returns whether any of the `tasks` that are still open is a write.
+    fn has_write(&self, tasks: &[OpId]) -> bool {
+        tasks.iter().filter_map(|op| self.tasks.get(op)).any(|task| task.request.command.is_write())
+    }
+
     /// Returns whether any client is still waiting for a register's current round.
     fn has_open_task(&self, key: &Bytes) -> bool {
         self.rounds.get(key).is_some_and(|round| round.tasks.iter().any(|op| self.tasks.contains_key(op)))
@@ -466,6 +484,7 @@ impl Registers {
     /// Resumes a round that another proposer has outbid.
     fn disturbed(&mut self, key: &Bytes, ballot: RegisterBallot, ctx: &mut Context) {
         let is_short_of_time = self.is_short_of_time(key, ctx);
+        let only_reads = self.rounds.get(key).is_some_and(|round| !self.has_write(&round.tasks));
         let Some(round) = self.rounds.get_mut(key) else { return };
         ctx.fact(Fact::RegisterOutbid);
         let has_leapt = ballot.round.saturating_sub(round.ballot.round) > LEAP / 2;
@@ -475,6 +494,10 @@ impl Registers {
         let trip =
             if yields { ctx.responses.writes.latest(ballot.node, ctx.now.mono) } else { Duration::ZERO };
         round.rival_needs = trip.saturating_mul(2).min(prompt(ctx.config.consistency.timeout));
+        let is_competing = is_short_of_time || round.disturbed > REPEATS_MAX || !matches!(round.phase, RoundPhase::Repeat(_));
+        if only_reads && is_competing && ballot.node != ctx.me() {
+            self.contention.note(key, ctx.now.mono);
+        }
         match round.phase {
             // No rival is at work: an earlier round of this node has left the promise behind.
             RoundPhase::Repeat(_) if ballot.node == ctx.me() => self.ask_for_promises(key, ctx),

@@ -142,7 +142,7 @@ impl Writes {
         };
         let actor = numbered.dot.actor;
         let is_foreign = numbered.again && actor.node != ctx.me();
-        let record = if is_foreign { Proof::Majority } else { Proof::Either };
+        let record = if is_foreign { Proof::Foreign(actor.node) } else { Proof::Either };
         ctx.out.facts.extend((actor.is_spare() && !numbered.again).then_some(Fact::SpareActorUsed));
         let tally = WriteTally::new(replicas, demands, counting(consistency), ctx.me(), record);
         let (bytes, earlier) = (numbered.siblings.value_bytes(), core::mem::take(&mut numbered.earlier));
