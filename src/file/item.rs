@@ -213,7 +213,7 @@ impl<'a> Deserializer<'a> for Item<'a> {
         let value = match self.content {
             Content::Text(text) => visitor.visit_enum(StrDeserializer::new(&text)),
             Content::Table(entries) if entries.len() > 1 => Err(Mismatch::custom(
-                "too many settings, expected one per table; start a new table for each setting",
+                "too many settings, expected one per table; a fault is a single setting, as in crash = { at = ... }",
             )),
             Content::Table(entries) if entries.is_empty() => {
                 Err(Mismatch::custom("this table is empty, expected one setting"))

@@ -374,7 +374,8 @@ impl WriteTally {
             Proof::Either => is_own || self.replicas.is_majority(others, 0),
             Proof::Foreign(issuer) => {
                 let as_stand_in = u8::from(is_own && own == 0);
-                durable & self.replicas.bit(issuer) != 0 || self.replicas.is_majority(others | (durable & own), as_stand_in)
+                durable & self.replicas.bit(issuer) != 0
+                    || self.replicas.is_majority(others | (durable & own), as_stand_in)
             }
         }
     }

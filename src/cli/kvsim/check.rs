@@ -39,16 +39,18 @@ struct Line<'a> {
 
 pub(super) fn check(typed: &Check) -> Result<u8, String> {
     let cluster = ClusterId::of_name(&typed.cluster);
-    let history = read(cluster, &load::text(&typed.history)?)
-        .map_err(|(line, wrong)| format!("kvsim: {}:{line}: {wrong}", typed.history.display()))?;
-    if has_merged_clusters(&typed.history) {
+    let path =
+        if typed.history.is_dir() { typed.history.join("history.jsonl") } else { typed.history.clone() };
+    let history = read(cluster, &load::text(&path)?)
+        .map_err(|(line, wrong)| format!("kvsim: {}:{line}: {wrong}", path.display()))?;
+    if has_merged_clusters(&path) {
         return Err(
             "kvsim: two clusters merged in this run, so the contexts in its history cannot be compared; \
                     run.json has the results of the checks that apply"
                 .into(),
         );
     }
-    let loaded = beside(&typed.history)?;
+    let loaded = beside(&path)?;
     let promised = loaded.iter().flat_map(|loaded| &loaded.scenario.expect.holds).chain(&typed.holds);
     let quorums = match &loaded {
         _ if typed.eventual => None,

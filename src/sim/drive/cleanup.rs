@@ -17,6 +17,11 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::{World, clock};
 
+/// Clocks that differ by less than this never excuse a leftover, however short the limit is.
+const USUAL_CLOCK_ERROR: Duration = Duration::from_secs(1);
+/// A tombstone may just miss one sweep, and that of a counter or a register then needs two more.
+const SWEEPS: u64 = 3;
+
 /// Checks that no member has any leftovers once the cluster has been idle for at most `within`.
 pub fn check(recovered: &mut Simulation, within: Duration) -> Check {
     recovered.with_copy(|simulation| wait(simulation, within))
@@ -31,10 +36,11 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
         let first = first_leftover(&simulation.world, &keys, within);
         if first.is_none() || waited >= within {
             first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
-            return findings.conclude(
-                "cleanup",
-                format!("no tombstones, long clocks, expired keys or moved data after {waited}"),
-            );
+            let looked_at = match exemption(&simulation.world, within) {
+                None => format!("no tombstones, long clocks, expired keys or moved data after {waited}"),
+                Some(why) => format!("no moved data after {waited}; tombstones may stay, because {why}"),
+            };
+            return findings.conclude("cleanup", looked_at);
         }
         waited = Duration(waited.0 + waited.0 / 4 + Duration::from_secs(1).0).min(within);
         simulation.run_until(began + waited);
@@ -43,13 +49,7 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
 
 /// Returns the first thing that a member should remove from `keys` if it has `within` to do so.
 pub fn first_leftover(world: &World, keys: &[Bytes], within: Duration) -> Option<Finding> {
-    let scenario = world.scenario();
-    // A node keeps a tombstone until its stamp is in the past, which takes as long as the clocks differ.
-    let has_good_clocks = scenario.clock_error().is_some_and(|error| error < within.divided(8));
-    // A leaver that has lost its disk never delivers its hints, and the members wait an hour for it.
-    let mut nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
-    let is_postponed = nodes.any(|node| node.awaited_leavers().into_iter().any(|it| world.is_gone(it)));
-    let sweeps = has_good_clocks && !is_postponed && scenario.nodes[0].sweep_every > Duration::ZERO;
+    let (has_good_clocks, sweeps) = (has_good_clocks(world, within), exemption(world, within).is_none());
     let has_expired = |held: &Siblings| held.ends().is_some_and(|ends| ends < clock::true_time(world.now()));
     let members =
         world.hosts().iter().filter_map(|host| Some((host, host.node.as_ref().filter(|it| it.is_member())?)));
@@ -68,10 +68,34 @@ pub fn first_leftover(world: &World, keys: &[Bytes], within: Duration) -> Option
                 }
                 () => return None,
             };
-            let text = format!("{} still has {what} for {}", node.id(), key.escape_ascii());
+            let mut text = format!("{} still has {what} for {}", node.id(), key.escape_ascii());
+            let every = world.scenario().nodes[0].sweep_every;
+            if matches!(kind, "tombstone" | "long-clock") && within < every.saturating_mul(SWEEPS) {
+                text += &format!(", whose removal can take {SWEEPS} times sweep_every ({every})");
+            }
             Some(Finding::new(kind, text).key(key).on([node.id()]))
         })
     })
+}
+
+/// Returns whether the clocks are close enough to demand a cleanup `within` the given time. A node keeps a tombstone
+/// until its stamp is in the past, which takes as long as the clocks differ.
+fn has_good_clocks(world: &World, within: Duration) -> bool {
+    world.scenario().clock_error().is_some_and(|error| error < within.divided(8).max(USUAL_CLOCK_ERROR))
+}
+
+/// Returns the reason why no sweep can be expected to end `within` the given time, if any.
+fn exemption(world: &World, within: Duration) -> Option<&'static str> {
+    let mut nodes = world.hosts().iter().filter_map(|host| host.node.as_ref());
+    if world.scenario().nodes[0].sweep_every == Duration::ZERO {
+        Some("sweep_every is zero")
+    } else if !has_good_clocks(world, within) {
+        Some("the clocks may differ too much")
+    } else if nodes.any(|node| node.awaited_leavers().into_iter().any(|it| world.is_gone(it))) {
+        Some("the members wait an hour for the hints of a leaver that has lost its disk")
+    } else {
+        None
+    }
 }
 
 /// Returns whether the clocks of all `replicas` are more than a minute ahead of the median. Such a replica may
@@ -109,6 +133,8 @@ mod tests {
         simulation.run_until(Instant::ZERO + Duration::from_secs(5));
         let within = Duration::from_secs(120);
         assert!(check(&mut simulation, within).ok);
+        let hasty = check(&mut simulation, Duration::ZERO);
+        assert!(!hasty.ok && hasty.detail.contains("sweep_every (2s)"), "{hasty:?}");
         simulation.world.host_mut(1).stop();
         let stalled = check(&mut simulation, within);
         assert!(!stalled.ok && stalled.detail.contains("still has a tombstone"), "{stalled:?}");

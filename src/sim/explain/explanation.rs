@@ -183,11 +183,13 @@ impl<'a> Explanation<'a> {
         facts.map(|fact| format!("{}: {}", fact.name(), fact.about())).collect()
     }
 
-    /// Returns the debugger address of the failure. For a broken safety promise, that is the last event in the diagram.
+    /// Returns the debugger address of the failure. For a broken safety promise, that is the last event in the diagram,
+    /// unless the promise was a deadline.
     fn last_address(&self) -> String {
-        if let Some(address) =
-            failure::address(self.ended).filter(|_| self.ended.verdict == Verdict::Liveness)
-        {
+        let failed = self.ended.checks.iter().find(|check| !check.ok);
+        let is_overdue = self.ended.verdict == Verdict::Liveness
+            || failed.is_some_and(|check| matches!(check.name, "deadline" | "cleanup"));
+        if let Some(address) = failure::address(self.ended).filter(|_| is_overdue) {
             return address;
         }
         let last =
@@ -369,12 +371,13 @@ fn causes(needed: &Needed) -> String {
     ];
     let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
     let tried = match needed.tried {
+        0 => "The run was not repeated.".into(),
         1 => "The run was repeated without one of its events.".into(),
         tried => format!("The run was repeated {tried} times, each time without one event."),
     };
     let is_tested = |mark: &char| ![MISSED, LOSS].contains(mark);
     let caveat = match needed.skipped {
-        0 => (!needed.marks.values().any(is_tested)).then_some("No single omission prevents this failure."),
+        0 => (needed.tried > 0 && !needed.marks.values().any(is_tested)).then_some("It failed every time."),
         _ => {
             Some("Time ran out before the remaining reruns, so marks may be missing: allow more with --time.")
         }

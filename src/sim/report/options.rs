@@ -62,7 +62,8 @@ pub fn options(world: &World) -> String {
 pub fn cluster(scenario: &Scenario) -> String {
     let (count, node) = (scenario.nodes.len(), &scenario.nodes[0]);
     let Consistency { r, w, sloppy, .. } = node.consistency;
-    format!("{count} nodes, N={} R={r} W={w}, {} quorums", node.n, if sloppy { "sloppy" } else { "strict" })
+    let nodes = if count == 1 { "node" } else { "nodes" };
+    format!("{count} {nodes}, N={} R={r} W={w}, {} quorums", node.n, if sloppy { "sloppy" } else { "strict" })
 }
 
 /// Returns a sentence for each client group that overrides the default options.

@@ -114,6 +114,13 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         let message = format!("{} cannot be both required and forbidden", both.0.get_ref());
         return refuse(both.0.span(), message, "each fact in only one of the two lists");
     }
+    let is_exceeded = |&(name, least): &(&Spanned<String>, &u64)| {
+        file.at_most.iter().any(|(other, most)| other.get_ref() == name.get_ref() && most < least)
+    };
+    if let Some((name, _)) = file.at_least.iter().find(is_exceeded) {
+        let message = format!("at_least is higher than at_most for {}", name.get_ref());
+        return refuse(name.span(), message, "a count up to the one in at_most");
+    }
     let availability = match (file.availability, &file.failures) {
         (Some(_), Some(most)) => {
             let message = "availability and failures cannot both be set".into();

@@ -425,7 +425,10 @@ impl Stage<'_> {
         let nodes: Vec<usize> = (0..self.nodes.len()).filter(is_in).collect();
         if nodes.is_empty() {
             let zones: SortedSet<&str> = self.nodes.iter().map(|config| &*config.site.zone.0).collect();
-            let allowed = zones.into_iter().collect::<Vec<&str>>().join(", ");
+            let allowed = match zones.len() {
+                1 => "a zone from cluster.zones, which must name at least two".into(),
+                _ => zones.into_iter().collect::<Vec<&str>>().join(", "),
+            };
             return refuse(name.span(), format!("unknown zone {}", name.get_ref()), allowed);
         }
         Ok(nodes)

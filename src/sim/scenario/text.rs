@@ -124,7 +124,7 @@ impl Text for Level {
 
 /// From `min` to `max`, inclusive.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a range, as in { min = ..., max = ... }")]
 pub(super) struct Between<T> {
     pub min: T,
     pub max: T,

@@ -27,7 +27,9 @@ impl Registers {
         ctx: &mut Context,
     ) -> bool {
         let mut tasks = round.tasks.iter().filter_map(|op| self.tasks.get(op));
-        let Some(state) = (self.has_write(&round.tasks) && !round.is_confirming).then(|| chosen(round)).flatten() else {
+        let Some(state) =
+            (self.has_write(&round.tasks) && !round.is_confirming).then(|| chosen(round)).flatten()
+        else {
             return false;
         };
         let is_retry =

@@ -494,7 +494,9 @@ impl Registers {
         let trip =
             if yields { ctx.responses.writes.latest(ballot.node, ctx.now.mono) } else { Duration::ZERO };
         round.rival_needs = trip.saturating_mul(2).min(prompt(ctx.config.consistency.timeout));
-        let is_competing = is_short_of_time || round.disturbed > REPEATS_MAX || !matches!(round.phase, RoundPhase::Repeat(_));
+        let is_competing = is_short_of_time
+            || round.disturbed > REPEATS_MAX
+            || !matches!(round.phase, RoundPhase::Repeat(_));
         if only_reads && is_competing && ballot.node != ctx.me() {
             self.contention.note(key, ctx.now.mono);
         }
