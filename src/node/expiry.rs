@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
-use crate::base::sorted::SortedMap;
+use crate::base::sorted::{OrderBy, SortedMap};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::cleanup;
 use crate::node::consistency::Word;
@@ -187,16 +187,15 @@ impl ExpiredKeys {
             return self.window.note_failure();
         }
         let (timeout, trips) = (ctx.config.consistency.timeout, round_trips(&step.key, ctx));
-        // The deletion of a distant register needs most of the timeout even on idle nodes.
-        let longest = if ctx.is_strong(&step.key) {
-            timeout.divided(SLOW).saturating_mul(SLOW - 1)
-        } else {
-            timeout.divided(2)
-        };
+        let farthest = trips.last().copied().unwrap_or_default();
+        // If a register's majority is distant, its deletion needs most of the timeout even on idle nodes.
+        let majority = trips.get(trips.len() / 2).filter(|_| ctx.is_strong(&step.key));
+        let needed =
+            majority.map_or(Duration::ZERO, |&it| it.min(timeout.divided(SLOW).saturating_mul(SLOW - 1)));
         let success = Success {
             took: (ctx.now.mono + timeout).since(step.deadline),
-            unloaded: trips,
-            limit: trips.clamp(timeout.divided(SLOW), longest),
+            unloaded: farthest,
+            limit: farthest.clamp(timeout.divided(SLOW), timeout.divided(2)).max(needed),
             needed_all: step.level == Level::All,
         };
         self.window.note_success(success, self.open.len() + 1, ctx.config.limits.expired_deleted);
@@ -343,8 +342,9 @@ fn due(ctx: &Context) -> WallTime {
     WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0))
 }
 
-/// Returns how long a step for `key` may take on idle nodes. Deleting a register takes up to three round trips.
-fn round_trips(key: &Bytes, ctx: &Context) -> Duration {
+/// Returns how long a step for `key` may take with each of its replicas if the nodes are idle, in ascending order.
+/// Deleting a register takes up to three round trips.
+fn round_trips(key: &Bytes, ctx: &Context) -> Vec<Duration> {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
     let distance = |&node| {
         ctx.responses
@@ -353,7 +353,9 @@ fn round_trips(key: &Bytes, ctx: &Context) -> Duration {
             .max(ctx.responses.reads.distance(node))
             .max(ctx.zone_distance(node))
     };
-    replicas.iter().map(distance).max().unwrap_or_default().saturating_mul(4)
+    let mut trips: Vec<_> = replicas.iter().map(|node| distance(node).saturating_mul(4)).collect();
+    trips.order();
+    trips
 }
 
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.

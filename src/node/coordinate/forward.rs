@@ -17,6 +17,7 @@
 
 use alloc::boxed::Box;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{Generation, NodeId, OpId, Zone};
 use crate::base::limits::PerReplica;
 use crate::base::sorted::SortedMap;
@@ -159,6 +160,26 @@ impl Forward {
         }
     }
 
+    /// Returns whether this is the first attempt at a client's read of a register, which this node can also serve.
+    fn is_optional(&self, ctx: &Context) -> bool {
+        let is_first = self.way.hops == 0 && self.way.tried.is_empty();
+        is_first && !self.request.command.is_write() && ctx.is_strong(&self.request.key)
+    }
+
+    /// Returns the request for another attempt, which takes `way`.
+    fn hand_back(self, way: Way, now: Instant) -> HandedBack {
+        let Forward { asker, zone, mut request, started, deadline, .. } = self;
+        let way = Way { age: Duration(way.age.0.saturating_add(now.since(started).0)), ..way };
+        request.options.timeout = Some(deadline.since(now));
+        HandedBack { asker, way, zone, request }
+    }
+
+    /// Returns an [optional](Forward::is_optional) read that its recipient has failed to serve.
+    fn take_back(self, now: Instant) -> HandedBack {
+        let way = Way { tried: [self.to].into_iter().collect(), age: self.way.age, ..Way::default() };
+        self.hand_back(way, now)
+    }
+
     /// Returns whether the write may be sent again.
     fn may_resend(&self, ctx: &Context) -> bool {
         self.own_life == ctx.identity.generation
@@ -233,12 +254,16 @@ impl Forwards {
     }
 
     /// Resends an unanswered forwarded write in case a frame was lost. If the replica is not responding to other
-    /// requests either, later writes go to other replicas.
-    pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
-        let Some(forward) = self.open.get_mut(&op) else { return };
+    /// requests either, later writes go to other replicas. Returns a read that should not wait any longer.
+    pub fn hurry(&mut self, op: OpId, ctx: &mut Context) -> Option<HandedBack> {
+        let forward = self.open.get_mut(&op)?;
         let may_be_queued = core::mem::take(&mut forward.may_be_queued);
         if !may_be_queued {
             ctx.note_absent(forward.to, forward.started);
+            if forward.is_optional(ctx) && ctx.now.mono < forward.deadline {
+                ctx.end_op(op, forward.deadline);
+                return Some(self.open.remove(&op)?.take_back(ctx.now.mono));
+            }
         }
         // The recipient may be waiting for a replica that is down or overdue, and later requests may depend on it.
         let is_out = |&node: &NodeId| node != forward.to && !ctx.is_prompt(node);
@@ -253,6 +278,7 @@ impl Forwards {
             ctx.resend(forward.to, forward.message(op, None, ctx));
         }
         forward.late = ctx.wait_again(op, ctx.now.mono.since(forward.started));
+        None
     }
 
     /// Answers a replica that has asked whether this node is still waiting for a write.
@@ -282,13 +308,14 @@ impl Forwards {
         let forward = self.open.remove(&op)?;
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
+        let has_failed = matches!(outcome, None | Some(Outcome::Rejected(_)));
+        if has_failed && forward.is_optional(ctx) && ctx.now.mono < forward.deadline {
+            return Some(forward.take_back(ctx.now.mono));
+        }
         if let Some(Outcome::Rejected(why)) = outcome
             && let Some(way) = forward.way.clone().after_rejection(node, why, &forward.request.key, ctx)
         {
-            let Forward { asker, zone, mut request, started, deadline, .. } = forward;
-            let way = Way { age: Duration(way.age.0.saturating_add(ctx.now.mono.since(started).0)), ..way };
-            request.options.timeout = Some(deadline.since(ctx.now.mono));
-            return Some(HandedBack { asker, way, zone, request });
+            return Some(forward.hand_back(way, ctx.now.mono));
         }
         // A replica may have passed the write on because it is overloaded itself. If other nodes counted the refusal
         // too, one hot key would make the whole cluster seem busy.
@@ -298,14 +325,15 @@ impl Forwards {
         None
     }
 
-    /// Times out a forwarded write that the replica has not answered.
-    pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
-        let Some(forward) = self.open.remove(&op) else { return };
+    /// Times out a forwarded write that the replica has not answered, and returns its key.
+    pub fn expire(&mut self, op: OpId, ctx: &mut Context) -> Option<Bytes> {
+        let forward = self.open.remove(&op)?;
         ctx.fact(Fact::ForwardExpired);
         note_timeout(forward.asker, forward.started, ctx);
         ctx.responses.writes.note_timeout(forward.to, forward.started, ctx.now.mono);
         ctx.end_wait(op, forward.late);
         answer(forward.asker, forward.unknown(), ctx);
+        Some(forward.request.key)
     }
 
     /// Abandons all forwarded writes on shutdown and returns an outcome for each waiting client.

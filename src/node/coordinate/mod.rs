@@ -320,7 +320,8 @@ impl Coordinator {
         let back = self.writes.hurry_query(op, replica, ctx);
         self.begin_again(back, replica, ctx);
         self.writes.hurry(op, replica, ctx);
-        self.forwards.hurry(op, ctx);
+        let back = self.forwards.hurry(op, ctx);
+        self.begin_again(back, replica, ctx);
         self.registers.hurry(op, replica, ctx);
         self.listings.hurry(op, ctx);
     }
@@ -330,7 +331,9 @@ impl Coordinator {
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.writes.on_deadline(op, replica, ctx);
         self.reads.expire(op, replica, ctx);
-        self.forwards.expire(op, ctx);
+        if let Some(key) = self.forwards.expire(op, ctx) {
+            self.registers.contention.forget(&key);
+        }
         self.registers.expire(op, replica, ctx);
         self.listings.end(op, ctx);
     }

@@ -18,10 +18,11 @@ use crate::node::outlook::Outlook;
 use crate::node::request::Rejection;
 use crate::node::wire;
 use crate::repair::hint::TargetHints;
+use crate::ring::layout::Layout;
 use crate::sim::drive::run::Ended;
 use crate::sim::explain::watched;
 use crate::sim::explain::words;
-use crate::sim::judge::ghost::newest_replicas;
+use crate::sim::judge::ghost::{newest_placement, newest_replicas};
 use crate::sim::judge::history::{self, text};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::failure::Summary;
@@ -43,10 +44,15 @@ pub fn cluster(world: &World) -> Value {
         "at_ns": world.now().0,
         "state_hash": hash(world.state_hash()),
         "nodes": world.hosts().iter().map(node).collect::<Value>(),
+        "layouts": newest_placement(world).into_iter().flat_map(|it| it.history().layouts()).map(layout).collect::<Value>(),
         "faults": show::faults(world).collect::<Value>(),
         "waiting": world.open_indices().map(|index| operation(world, index)).collect::<Value>(),
         "facts": world.facts().map(|(fact, count)| (fact.name(), count)).collect::<Value>(),
     })
+}
+
+fn layout(of: &Layout) -> Value {
+    json!({ "version": of.version, "members": of.nodes().map(|node| node.0).collect::<Value>(), "n": of.n })
 }
 
 pub fn node(host: &Host) -> Value {

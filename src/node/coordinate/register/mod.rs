@@ -18,7 +18,7 @@
 
 pub mod change;
 mod confirmation;
-mod contention;
+pub mod contention;
 pub mod evictions;
 pub mod hand;
 pub mod round;
@@ -82,7 +82,7 @@ pub struct Registers {
     questions: SortedMap<OpId, Bytes>,
     hand: Hand,
     evictions: Evictions,
-    contention: Contention,
+    pub(super) contention: Contention,
     /// The highest ballot round that this node has used or learned of.
     highest: u64,
 }
@@ -91,11 +91,15 @@ impl Registers {
     /// Returns whether the register's home should process a request that has not been forwarded to this node.
     pub fn is_for_home(&mut self, asker: Asker, request: &Request, way: &Way, ctx: &Context) -> bool {
         if request.command.is_write() {
-            self.contention.prolong(&request.key, ctx.now.mono);
+            self.contention.note_change(&request.key, ctx.now.mono);
             return true;
         }
-        // If the home has handed a read back, this node is more likely to succeed than the next replica.
-        way.tried.is_empty() && !asker.is(ctx.me()) && self.contention.covers(&request.key, ctx.now.mono)
+        if !way.tried.is_empty() {
+            self.contention.forget(&request.key);
+        }
+        !asker.is(ctx.me())
+            && self.contention.covers(&request.key, ctx.now.mono)
+            && contention::has_time(request, ctx)
     }
 
     /// Starts or queues a request that reached its first node `age` ago.
