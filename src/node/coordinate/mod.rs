@@ -127,11 +127,10 @@ impl Coordinator {
         if (is_write || is_register) && hops > 0 && placement.owns(ctx.me(), slot) {
             choose::hand_back(route, &request.key, !way.may_hand_back(), &consistency, replica, ctx)?;
         }
-        let is_for_home = hops == 0
-            && match is_register {
-                true => self.registers.is_for_home(asker, &request, &way, ctx),
-                false => is_for_home(&request, route, &consistency),
-            };
+        let is_for_home = match is_register {
+            true => hops == 0 && self.registers.is_for_home(asker, &request, &way, ctx),
+            false => hops == 0 && is_for_home(&request, route, &consistency),
+        };
         let home = || is_for_home.then(|| choose::home(route, &request.key, &way.tried, ctx)).flatten();
         if let to @ Some(_) = way.insists_on.or_else(home) {
             return self.forwards.begin(asker, &way, route, request, consistency, to, ctx);

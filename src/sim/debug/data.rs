@@ -39,12 +39,13 @@ pub fn place(session: &Session) -> Value {
 }
 
 pub fn cluster(world: &World) -> Value {
+    let layouts = newest_placement(world).into_iter().flat_map(|placement| placement.history().layouts());
     json!({
         "event": world.events(),
         "at_ns": world.now().0,
         "state_hash": hash(world.state_hash()),
         "nodes": world.hosts().iter().map(node).collect::<Value>(),
-        "layouts": newest_placement(world).into_iter().flat_map(|it| it.history().layouts()).map(layout).collect::<Value>(),
+        "layouts": layouts.map(layout).collect::<Value>(),
         "faults": show::faults(world).collect::<Value>(),
         "waiting": world.open_indices().map(|index| operation(world, index)).collect::<Value>(),
         "facts": world.facts().map(|(fact, count)| (fact.name(), count)).collect::<Value>(),

@@ -639,8 +639,8 @@ fn is_outdated(ballot: RegisterBallot, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|placement| ballot.is_outdated(placement.history().versions()))
 }
 
-/// Returns the newest state if it stems from a dissolved cluster, in which case this cluster has chosen none. A read must
-/// not propose such a state, or it would outrank a later one that has yet to be handed over.
+/// Returns the newest state if it stems from a dissolved cluster, in which case this cluster has chosen none. A read
+/// must not propose such a state, or it would outrank a later one that has yet to be handed over.
 fn handed_over(poll: &Poll) -> Option<Arc<Siblings>> {
     poll.newest().filter(|state| state.ballot().is_some_and(RegisterBallot::is_dissolved))
 }

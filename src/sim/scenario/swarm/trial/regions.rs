@@ -98,7 +98,7 @@ pub fn healthy(draws: &mut Stream) -> TrialSetup {
     let (nodes, mut faults) = (regions.nodes(), regions.routes("at = '0s'", regions.farthest, draws));
     match draws.below(4) {
         0 if nodes > 3 => {
-            faults += &format!("leave = {{ at = '{CHANGE}s', node = 'n{}' }}", 1 + draws.below(nodes))
+            faults += &format!("leave = {{ at = '{CHANGE}s', node = 'n{}' }}", 1 + draws.below(nodes));
         }
         1 if nodes > 3 => faults += &format!("replicas = {{ at = '{CHANGE}s', n = {} }}", nodes.min(5)),
         _ => {}
