@@ -2,8 +2,8 @@
 //!
 //! - The two clusters have numbered their series independently, so one cluster's floor would cover the other's writes.
 //!   The node therefore [renumbers](crate::causal::renumber) its writes and discards its floors.
-//! - The same holds for layout versions, which ballots contain, so the node lowers the ballots of its registers and
-//!   promises.
+//! - The clusters' layout versions are unrelated too. Ballots contain these versions, so the node lowers the ballots of
+//!   its registers and promises.
 //! - The clusters may have different strong prefixes, and a key's stored form depends on whether the key is strong. A
 //!   strong key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must
 //!   not appear under a strong key. The node therefore drops keys stored in the wrong form (*misfits*), as well as any

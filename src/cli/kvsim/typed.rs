@@ -265,8 +265,8 @@ pub struct Replay {
 
 #[derive(Debug, Args)]
 pub struct Check {
-    /// The history file, with one operation per line. If its directory also contains the `scenario.toml` written by
-    /// `kvsim run --out`, the command checks the same guarantees as that run.
+    /// The history file, with one operation per line, or a directory with a `history.jsonl`. If the directory also
+    /// contains the `scenario.toml` written by `kvsim run --out`, the command checks the same guarantees as that run.
     pub history: PathBuf,
     /// The name of the cluster that produced the history. Context tokens are valid only in a cluster with this name.
     #[arg(long, value_name = "NAME", default_value = crate::sim::scenario::CLUSTER)]

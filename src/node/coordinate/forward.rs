@@ -1,7 +1,7 @@
 //! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write if a local disk
-//! problem prevents it from coordinating the write. It also forwards some writes to the key's first responsive replica:
-//! increments and changes to registers, as well as reads of contended registers. A node that cannot store a new layout
-//! forwards all requests.
+//! problem prevents it from coordinating the write. It also forwards some requests to the key's first responsive
+//! replica: increments, changes to registers, and reads of contended registers. A node that cannot store a new
+//! layout forwards all requests.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a

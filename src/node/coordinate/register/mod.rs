@@ -404,7 +404,9 @@ impl Registers {
                 if is_promised {
                     self.hand.put(key, state.clone(), &ctx.config.limits);
                 }
-                let replicas = round.poll.acks();
+                // No replica has voted for a state that was handed over.
+                let replicas =
+                    Some(round.poll.acks()).filter(|&acks| acks > 0).unwrap_or(round.poll.count().0);
                 self.finish(key, replicas, replica, ctx);
             }
         }
