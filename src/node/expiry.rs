@@ -390,6 +390,8 @@ mod tests {
     use super::*;
     use crate::node::request::{Found, Sources};
     use crate::node::testing::{Bench, written};
+    use crate::ring::layout::Member;
+    use crate::ring::placement::Placement;
 
     /// Creates a single-node cluster whose node is sure of its series.
     fn sole_node() -> Bench {
@@ -433,6 +435,18 @@ mod tests {
                 assert_eq!(turns, [rank == 0, rank <= 1, true]);
             }
         });
+    }
+
+    #[test]
+    fn a_former_member_starts_no_pass() {
+        let ((mut bench, _), mut expiry) = (expiring(), ExpiredKeys::default());
+        let layout = bench.placement.layout();
+        let successor = Member { node: NodeId(2), ..layout.members()[0].clone() };
+        bench.placement =
+            Placement::of(&layout.next(1, [successor].into(), Vec::new()).expect("a valid layout"));
+        bench.pass(TURN);
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
+        assert_eq!(bench.replica.store.expires_from, WallTime(0));
     }
 
     #[test]

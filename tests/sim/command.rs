@@ -394,6 +394,7 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let check = || kvsim(["check", path.to_str().expect("valid UTF-8")]);
     let checked = check();
     assert_eq!(code(&checked), 0, "{}", out(&checked));
+    assert_eq!(out(&kvsim(["check", target.to_str().expect("valid UTF-8")])), out(&checked));
     let lines = history.lines().count();
     assert!(lines > 500 && out(&checked).contains(&format!("{lines} operations")), "{}", out(&checked));
 
