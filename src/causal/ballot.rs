@@ -11,8 +11,8 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::PROPOSERS_MAX;
 
-/// The number of values of `oldest` that a dissolved ballot distinguishes for each value of `newest`. Fewer layouts
-/// than this are ever in force.
+/// The number of values of `oldest` that a dissolved ballot distinguishes for each value of `newest`. The versions
+/// in force are closer together than this, except after a forced layout.
 const RANKS_PER_VERSION: u32 = 8;
 /// The bit of `oldest` that marks the dissolved ballot of a register that had come from yet another cluster.
 const DISSOLVED_AGAIN: u32 = 1 << 31;

@@ -299,7 +299,7 @@ impl<V: Value> SiblingsOf<V> {
                 other.versions.is_empty() && self.versions.iter().all(|own| other.clock.covers(own.dot))
             }
             (None, Some(_)) => other.versions.iter().any(|theirs| !self.clock.covers(theirs.dot)),
-            // A ballot has two revisions only if some replicas have renumbered the state and others have not.
+            // A ballot has two revisions only if an earlier build has renumbered the state without lowering the ballot.
             (own, theirs) => {
                 (own, self.versions.first().map(Version::dot))
                     < (theirs, other.versions.first().map(Version::dot))
