@@ -378,10 +378,11 @@ impl Hints {
                 .durations
                 .get(&target)
                 .is_some_and(|&took| took > ctx.config.consistency.timeout.divided(2));
+        let sharers = self.index.sharers(|node| node == target || ctx.usable(node));
         while skips > 0
             && (in_flight == 0 || !is_behind)
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
-            && let Some((key, version)) = self.index.next_for(target)
+            && let Some((key, version)) = self.index.next_for(target, sharers)
         {
             let Some(mut to) = heirs(target, &key, placement, ctx) else {
                 self.index.failed(target, &key, version);

@@ -178,6 +178,11 @@ pub fn begin_after_loss(
     // it is true of this disk and keeps out the stale values of another old copy.
     at.repair.sweep.compare_again();
     at.replica.completeness.clear(&mut at.replica.store, env.disk);
+    if at.replica.store.floor.series() > 0 {
+        // Without a note about this loss, a restart would withdraw the floor.
+        let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+        at.replica.completeness.record(&mut at.replica.store, ctx);
+    }
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())
 }

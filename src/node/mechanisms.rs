@@ -382,8 +382,8 @@ impl Mechanisms {
         self.replace_deleted_files(ctx);
     }
 
-    /// Replaces the log and the identity file if another program has deleted them. The node could not start without
-    /// them, but only a start would read them.
+    /// Replaces the log, the manifest and the identity file if another program has deleted them. The node could not
+    /// start without them, but only a start would read them.
     fn replace_deleted_files(&mut self, ctx: &mut Context) {
         let lacks_log = self.replica.store.engine.check_log(ctx.disk);
         let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk);

@@ -11,14 +11,11 @@
 
 use core::fmt;
 
-use arrayvec::ArrayVec;
-
 use crate::base::codec::{Decode, Encode};
 use crate::base::few::Few;
 use crate::base::id::{NodeId, Zone};
 use crate::base::limits::PerReplica;
 use crate::quorum::tally::{Impossible, Level};
-use crate::ring::history::LIVE_MAX;
 
 pub use crate::base::limits::Mask;
 
@@ -52,44 +49,53 @@ impl fmt::Display for Knob {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replicas {
     nodes: PerReplica<NodeId>,
-    /// The replicas, grouped by zone. Zones without a replica are omitted.
-    zones: PerReplica<Mask>,
-    local: Mask,
     /// The replica sets, newest first. Each set needs a quorum. There is only one set unless the layout is changing.
-    sets: ArrayVec<Mask, LIVE_MAX>,
+    sets: Few<Set, 1>,
     /// N, the configured number of replicas. A cluster with fewer than N members has fewer replicas.
     n: u8,
+}
+
+/// A key's replicas under one layout, in the zones that this layout gives them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Set {
+    members: Mask,
+    /// The members, grouped by zone. Zones without a replica are omitted.
+    zones: PerReplica<Mask>,
+    local: Mask,
 }
 
 impl Replicas {
     /// Builds a key's replica list. `replicas` gives the replicas in layout order, each with its zone. `local` is the
     /// zone of the node that received the request.
     pub fn new<'a>(n: u8, local: &Zone, replicas: impl Iterator<Item = (NodeId, &'a Zone)>) -> Replicas {
-        let mut nodes: PerReplica<NodeId> = PerReplica::new();
-        let mut zones: PerReplica<(&Zone, Mask)> = PerReplica::new();
+        Replicas { nodes: PerReplica::new(), sets: Few::default(), n }.with_set(local, replicas)
+    }
+
+    /// Adds the replicas under an older layout, which also need a quorum.
+    pub fn with_set<'a>(
+        mut self,
+        local: &Zone,
+        replicas: impl Iterator<Item = (NodeId, &'a Zone)>,
+    ) -> Replicas {
+        let (mut members, mut zones) = (0, PerReplica::<(&Zone, Mask)>::new());
         for (node, zone) in replicas {
-            assert!(!nodes.contains(&node), "two replicas of a key cannot be on the same node");
-            let bit = 1 << nodes.len();
-            nodes.push(node);
+            if !self.nodes.contains(&node) {
+                self.nodes.push(node);
+            }
+            let bit = self.bit(node);
+            assert!(members & bit == 0, "two replicas of a key cannot be on the same node");
+            members |= bit;
             match zones.iter_mut().find(|known| known.0 == zone) {
                 Some(known) => known.1 |= bit,
                 None => zones.push((zone, bit)),
             }
         }
         let local = zones.iter().find(|known| known.0 == local).map_or(0, |known| known.1);
-        let zones = zones.iter().map(|zone| zone.1).collect();
-        let mut replicas = Replicas { nodes, zones, local, sets: ArrayVec::new(), n };
-        replicas.sets.push(replicas.all());
-        replicas
-    }
-
-    /// Assigns the replicas to `sets`, which are ordered newest first. Each set needs a quorum.
-    pub fn in_sets(mut self, sets: &[Mask]) -> Replicas {
-        assert!(
-            !sets.is_empty() && sets.iter().all(|set| set & !self.all() == 0),
-            "there must be at least one set, and sets may contain only replicas"
-        );
-        self.sets = sets.iter().copied().collect();
+        let set = Set { members, zones: zones.iter().map(|zone| zone.1).collect(), local };
+        let is_same = |known: &Set| known.zones.iter().all(|zone| set.zones.contains(zone));
+        if !self.sets.iter().any(|known| (known.members, known.local) == (members, local) && is_same(known)) {
+            self.sets.push(set);
+        }
         self
     }
 
@@ -118,12 +124,12 @@ impl Replicas {
 
     /// Counts how many of the `nodes` are in each replica set and returns the smallest count.
     pub(super) fn fewest(&self, nodes: Mask) -> u8 {
-        self.sets.iter().map(|&set| (nodes & set).count_ones() as u8).min().unwrap_or(0)
+        self.sets.iter().map(|set| (nodes & set.members).count_ones() as u8).min().unwrap_or(0)
     }
 
     /// Returns whether `nodes` plus `more` additional nodes form a majority of each replica set.
     pub(super) fn is_majority(&self, nodes: Mask, more: u8) -> bool {
-        self.sets.iter().all(|&set| (nodes & set).count_ones() as u8 + more >= majority(set))
+        self.sets.iter().all(|set| (nodes & set.members).count_ones() as u8 + more >= majority(set.members))
     }
 
     /// Returns whether a stand-in for `node` would count towards one of the `demands`. With `local-quorum`, a stand-in
@@ -136,33 +142,10 @@ impl Replicas {
     /// Returns the condition for R or W at `level`.
     pub fn need(&self, level: Level) -> Result<Need, Impossible> {
         level.needed(self.n)?;
-        if level == Level::LocalQuorum && self.local == 0 {
+        if level == Level::LocalQuorum && self.sets.iter().all(|set| set.local == 0) {
             return Err(Impossible::NoLocalReplica);
         }
-        Ok(Need(self.sets.iter().map(|&set| self.threshold(level, set)).collect()))
-    }
-
-    /// Returns the condition for one replica set. A named level such as `all` is based on the actual number of
-    /// replicas, which may be less than N.
-    fn threshold(&self, level: Level, set: Mask) -> Threshold {
-        match level {
-            Level::One => Threshold::nodes(set, 1),
-            Level::Quorum => Threshold::nodes(set, majority(set)),
-            Level::All => Threshold::nodes(set, set.count_ones() as u8),
-            Level::Count(count) => Threshold::nodes(set, count),
-            Level::LocalQuorum => {
-                // During a layout change, one set may have no local replica. It still needs a quorum, because it either
-                // has the old data or is about to have the only copies.
-                let asked = if self.local & set == 0 { set } else { self.local & set };
-                Threshold::nodes(asked, majority(asked))
-            }
-            Level::EachQuorum => {
-                let zones = self.zones.iter().map(|&zone| zone & set).filter(|&zone| zone != 0);
-                let groups: PerReplica<Group> =
-                    zones.map(|zone| Group { members: zone, enough: majority(zone) }).collect();
-                Threshold { needed: groups.len() as u8, groups }
-            }
-        }
+        Ok(Need(self.sets.iter().map(|set| set.threshold(level)).collect()))
     }
 
     /// Returns the condition for PR, PW or DW at `level`, or `None` if the level is 0.
@@ -179,13 +162,38 @@ impl Replicas {
             return Ok(None);
         }
         // Only the newest replica set counts. During a layout change, the older sets may span fewer zones.
-        let in_newest = self.zones.iter().map(|&zone| zone & self.sets[0]).filter(|&zone| zone != 0);
+        let in_newest = self.sets[0].zones.iter().copied();
         let groups: PerReplica<Group> = in_newest.map(|zone| Group { members: zone, enough: 1 }).collect();
         let zones = groups.len() as u8;
         if count > zones {
             return Err(Impossible::MoreThanZones { asked: count, zones });
         }
         Ok(Some(Need([Threshold { groups, needed: count }].into())))
+    }
+}
+
+impl Set {
+    /// Returns the condition for this set. A named level such as `all` is based on the actual number of replicas,
+    /// which may be less than N.
+    fn threshold(&self, level: Level) -> Threshold {
+        let set = self.members;
+        match level {
+            Level::One => Threshold::nodes(set, 1),
+            Level::Quorum => Threshold::nodes(set, majority(set)),
+            Level::All => Threshold::nodes(set, set.count_ones() as u8),
+            Level::Count(count) => Threshold::nodes(set, count),
+            Level::LocalQuorum => {
+                // During a layout change, one set may have no local replica. It still needs a quorum, because it either
+                // has the old data or is about to have the only copies.
+                let asked = if self.local == 0 { set } else { self.local };
+                Threshold::nodes(asked, majority(asked))
+            }
+            Level::EachQuorum => {
+                let groups: PerReplica<Group> =
+                    self.zones.iter().map(|&zone| Group { members: zone, enough: majority(zone) }).collect();
+                Threshold { needed: groups.len() as u8, groups }
+            }
+        }
     }
 }
 
@@ -355,12 +363,21 @@ mod tests {
     #[test]
     fn during_a_layout_change_every_replica_set_needs_a_quorum() {
         let zone = Zone("a".into());
-        let nodes = (1..=4).map(|node| (NodeId(node), &zone));
-        let replicas = Replicas::new(3, &zone, nodes).in_sets(&[0b1110, 0b0111]);
+        let set = |nodes: [u64; 3]| nodes.into_iter().map(|node| (NodeId(node), &zone));
+        let replicas = Replicas::new(3, &zone, set([1, 2, 3])).with_set(&zone, set([2, 3, 4]));
         let quorum = replicas.need(Level::Quorum).expect("the level is satisfiable");
         check(&quorum, &[0b0110, 0b1101, 0b1011], &[0b1001, 0b0011, 0b1100, 0]);
 
         check(&replicas.need(Level::One).expect("the level is satisfiable"), &[0b0010, 0b1001], &[0b1000]);
+    }
+
+    #[test]
+    fn a_replica_that_changes_its_zone_counts_in_the_zone_that_each_layout_gives_it() {
+        let (a, b) = (Zone("a".into()), Zone("b".into()));
+        let set = |third| [(NodeId(1), &a), (NodeId(2), &a), (NodeId(3), third)].into_iter();
+        let replicas = Replicas::new(3, &b, set(&b)).with_set(&b, set(&a));
+        let local = replicas.need(Level::LocalQuorum).expect("the level is satisfiable");
+        check(&local, &[0b101, 0b110], &[0b100, 0b011]);
     }
 
     proptest! {

@@ -162,6 +162,7 @@ struct Limits {
 struct Storage {
     memtable_bytes: Option<Field>,
     cache_bytes: Option<Field>,
+    abandon_damage: Option<Field>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -399,6 +400,7 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
     // had in memory: two memtables, each of which can grow to twice its size while flushes are behind.
     node.storage.reserve_bytes = (5 * node.storage.memtable_bytes).min(1 << 30);
+    set(&mut node.abandon_damage, &file.abandon_damage, truth)?;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
 

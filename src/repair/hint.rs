@@ -265,13 +265,18 @@ impl HintIndex {
         self.targets.values().any(|queue| queue.in_flight > 0)
     }
 
+    /// Returns how many targets share the window: those that have hints in flight or for which `is_ready` holds.
+    pub fn sharers(&self, is_ready: impl Fn(NodeId) -> bool) -> usize {
+        self.targets.iter().filter(|&(&target, queue)| queue.in_flight > 0 || is_ready(target)).count()
+    }
+
     /// Returns the key and version of the next hint for `target`, and marks the hint as in flight. Returns `None` if
     /// all hints for `target` are in flight, or if the target's share of the window is exhausted. The window shrinks
     /// for large hints, which would otherwise fill the queues between nodes.
-    pub fn next_for(&mut self, target: NodeId) -> Option<(Bytes, u64)> {
+    pub fn next_for(&mut self, target: NodeId, sharers: usize) -> Option<(Bytes, u64)> {
         let average = (self.bytes / self.by_age.len().max(1)).max(1);
         let window = self.window.min(BATCH_BYTES / average);
-        let share = (window / self.targets.len().max(1)).max(1);
+        let share = (window / sharers.max(1)).max(1);
         let queue = self.targets.get_mut(&target).filter(|queue| queue.in_flight < share)?;
         let is_idle = |entry: &(&Bytes, &Hint)| entry.1.sent.is_none();
         let behind = match &queue.cursor {
@@ -339,12 +344,12 @@ mod tests {
     fn the_window_limits_the_hints_in_flight() {
         let mut hints = HintIndex::default();
         (0..WINDOW + 5).for_each(|n| hints.insert(TARGET, key(n), 10, WallTime(0)));
-        let taken: Vec<_> = core::iter::from_fn(|| hints.next_for(TARGET)).collect();
+        let taken: Vec<_> = core::iter::from_fn(|| hints.next_for(TARGET, 1)).collect();
         assert_eq!(taken.len(), WINDOW);
         assert!(hints.delivered(TARGET, &taken[0].0, taken[0].1) && hints.remove(TARGET, &taken[0].0));
         hints.failed(TARGET, &taken[1].0, taken[1].1);
-        assert!(hints.next_for(TARGET).is_some() && hints.next_for(TARGET).is_some());
-        assert!(hints.next_for(TARGET).is_none());
+        assert!(hints.next_for(TARGET, 1).is_some() && hints.next_for(TARGET, 1).is_some());
+        assert!(hints.next_for(TARGET, 1).is_none());
         assert_eq!(hints.len(), WINDOW + 4);
     }
 
@@ -353,12 +358,15 @@ mod tests {
     fn a_hint_modified_during_hand_off_is_kept() {
         let mut hints = HintIndex::default();
         hints.insert(TARGET, key(1), 10, WallTime(0));
-        let (sent, version) = hints.next_for(TARGET).expect("a hint must be pending");
+        let (sent, version) = hints.next_for(TARGET, 1).expect("a hint must be pending");
         hints.insert(TARGET, key(1), 20, WallTime(0));
-        assert!(hints.is_moving() && hints.next_for(TARGET).is_none(), "only one version may be in flight");
+        assert!(
+            hints.is_moving() && hints.next_for(TARGET, 1).is_none(),
+            "only one version may be in flight"
+        );
         assert!(!hints.delivered(TARGET, &sent, version));
         assert!(!hints.is_moving());
-        let (sent, version) = hints.next_for(TARGET).expect("the hint must be resent");
+        let (sent, version) = hints.next_for(TARGET, 1).expect("the hint must be resent");
         assert!(hints.delivered(TARGET, &sent, version) && hints.remove(TARGET, &sent));
         assert_eq!((hints.len(), hints.bytes), (0, 0));
     }
@@ -369,7 +377,7 @@ mod tests {
         (0..3).for_each(|n| hints.insert(TARGET, key(n), 10, WallTime(0)));
         let mut seen = Vec::new();
         for _ in 0..3 {
-            let (sent, version) = hints.next_for(TARGET).expect("a hint must be pending");
+            let (sent, version) = hints.next_for(TARGET, 1).expect("a hint must be pending");
             hints.failed(TARGET, &sent, version);
             seen.push(sent);
         }
@@ -383,11 +391,14 @@ mod tests {
         for target in targets {
             (0..WINDOW).for_each(|n| hints.insert(target, key(n), 1, WallTime(0)));
         }
-        let mut taken = |target| core::iter::from_fn(|| hints.next_for(target)).count();
+        let mut taken = |target| core::iter::from_fn(|| hints.next_for(target, targets.len())).count();
         assert_eq!(targets.map(&mut taken), [WINDOW / 3; 3]);
         (0..9).for_each(|_| hints.adapt(true, WINDOW_MAX));
         let (sent, version) = (key(0), 1);
-        assert!(hints.delivered(targets[0], &sent, version) && hints.next_for(targets[0]).is_none());
+        assert!(
+            hints.delivered(targets[0], &sent, version)
+                && hints.next_for(targets[0], targets.len()).is_none()
+        );
     }
 
     #[test]
@@ -395,17 +406,17 @@ mod tests {
         let mut hints = HintIndex::default();
         let size = BATCH_BYTES / 3;
         (0..WINDOW).for_each(|n| hints.insert(TARGET, key(n), size, WallTime(0)));
-        assert_eq!(core::iter::from_fn(|| hints.next_for(TARGET)).count(), 3);
+        assert_eq!(core::iter::from_fn(|| hints.next_for(TARGET, 1)).count(), 3);
         let mut hints = HintIndex::default();
         hints.insert(TARGET, key(0), 2 * BATCH_BYTES, WallTime(0));
-        assert!(hints.next_for(TARGET).is_some(), "even an oversized hint should be sent");
+        assert!(hints.next_for(TARGET, 1).is_some(), "even an oversized hint should be sent");
     }
 
     #[test]
     fn the_invariants_detect_a_corrupt_index() {
         let mut sound = HintIndex::default();
         (0..3).for_each(|n| sound.insert(TARGET, key(n), 10, WallTime(n as u64)));
-        sound.next_for(TARGET).expect("a hint must be pending");
+        sound.next_for(TARGET, 1).expect("a hint must be pending");
         assert_eq!(sound.invariants(), Ok(()));
         let broken = |how: fn(&mut HintIndex)| {
             let mut index = sound.clone();
@@ -463,7 +474,7 @@ mod tests {
         (0..100).for_each(|n| hints.insert(TARGET, key(n), 1, WallTime(0)));
         let taken = |hints: &HintIndex| {
             let mut hints = hints.clone();
-            core::iter::from_fn(|| hints.next_for(TARGET)).count()
+            core::iter::from_fn(|| hints.next_for(TARGET, 1)).count()
         };
         hints.adapt(true, WINDOW_MAX);
         assert_eq!(taken(&hints), WINDOW / 2);

@@ -51,6 +51,11 @@ impl History {
         self.0.last().expect("a history is never empty")
     }
 
+    /// Returns whether any layout so far may have been forced.
+    pub fn may_have_been_forced(&self) -> bool {
+        self.newest().version >= ERA
+    }
+
     /// Returns the versions of the newest and oldest layouts in force.
     pub fn versions(&self) -> (u32, u32) {
         (self.newest().version, self.0.first().map_or(0, |oldest| oldest.version))

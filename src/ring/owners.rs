@@ -22,7 +22,7 @@ use core::cell::LazyCell;
 
 use alloc::vec::Vec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::limits::{PerReplica, SLOTS};
 use crate::ring::layout::Layout;
 use crate::ring::spread::Spread;
@@ -87,6 +87,12 @@ impl Owners {
         assert!(slot.0 < SLOTS, "no such slot");
         let start = usize::from(self.arcs[usize::from(slot.0)]) * self.width;
         &self.replicas[start..start + self.width]
+    }
+
+    /// Returns the replicas of `slot` with their zones.
+    pub fn zoned(&self, slot: Slot) -> impl Iterator<Item = (NodeId, &Zone)> {
+        let zone = |node| &self.layout().member(node).expect("every replica is a member").site.zone;
+        self.replicas(slot).iter().map(move |&node| (node, zone(node)))
     }
 
     /// Returns, in ascending order, the slots whose replicas may differ from those of the preceding slot. Slot 0 is

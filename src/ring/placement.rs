@@ -7,7 +7,8 @@
 //! Before the older layouts can be retired, **some nodes must fetch the data for each moving slot**
 //! ([`Placement::fetches`]). These are the nodes that gain the slot and, if the slot ends up with fewer replicas, those
 //! that keep it. In the latter case, each copy matters more: a write may have been acknowledged by too few of the
-//! remaining replicas, or their copies may have undetected damage.
+//! remaining replicas, or their copies may have undetected damage. A replica that changes its zone also fetches,
+//! because it may become a local quorum that no earlier write had to reach.
 //!
 //! Clones of a placement share the same data. Equality and hashing consider only the layouts.
 
@@ -21,7 +22,7 @@ use alloc::vec::Vec;
 
 use arrayvec::ArrayVec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::limits::{Mask, PerReplica, SLOTS};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::ring::history::{History, LIVE_MAX};
@@ -49,7 +50,7 @@ struct Table {
 /// Consecutive slots that have the same replicas, in the same order, under every layout in force.
 struct SlotRun {
     slots: Range<u16>,
-    /// The replicas under all layouts in force, or `None` if the layouts agree on the replicas.
+    /// The replicas under all layouts in force, or `None` if the layouts agree on the replicas and their zones.
     moved: Option<Moved>,
 }
 
@@ -145,9 +146,16 @@ impl Placement {
     }
 
     /// Returns the replica sets of `slot`, newest first. An operation needs a quorum in each set. Returns `None` if
-    /// the slot has the same replicas under all layouts in force.
+    /// the slot has the same replicas in the same zones under all layouts in force.
     pub fn sets(&self, slot: Slot) -> Option<&[Mask]> {
         self.moved(slot).map(|moved| &*moved.sets)
+    }
+
+    /// Returns the replicas of `slot` and their zones under the newest layout, and then under each older layout if the
+    /// layouts disagree.
+    pub fn zoned_sets(&self, slot: Slot) -> impl Iterator<Item = impl Iterator<Item = (NodeId, &Zone)>> {
+        let count = if self.moved(slot).is_some() { LIVE_MAX } else { 1 };
+        self.0.owners.iter().rev().take(count).map(move |owners| owners.zoned(slot))
     }
 
     /// Returns whether `node` is a replica of `slot` under any layout in force.
@@ -217,15 +225,17 @@ impl Placement {
         theirs.version > 0 && theirs.founding != self.id().founding
     }
 
-    /// Returns whether a node whose newest layout is `theirs` would contact the wrong replicas for `slot`.
+    /// Returns whether a node whose newest layout is `theirs` would await the wrong quorum for `slot`.
     pub fn is_outdated(&self, theirs: LayoutId, slot: Slot) -> bool {
         if theirs == self.id() || !self.id().is_newer_than(theirs) {
             return false;
         }
         // The replica sets of a retired layout are no longer known, so a node on such a layout is treated as outdated.
-        let newer = self.0.owners.iter().skip_while(|owners| owners.layout().id() != theirs);
-        let mut sets = newer.map(|owners| owners.replicas(slot));
-        sets.next().is_none_or(|first| sets.any(|set| !is_same(set, first)))
+        let mut newer = self.0.owners.iter().skip_while(|owners| owners.layout().id() != theirs);
+        let Some(first) = newer.next() else { return true };
+        newer.any(|it| {
+            !is_same(it.replicas(slot), first.replicas(slot)) || rezoned(it, first, slot).next().is_some()
+        })
     }
 
     /// Returns the sorted IDs of the members that share at least one slot with `node`.
@@ -286,8 +296,11 @@ impl SlotRun {
                 continue;
             }
             let sets: ArrayVec<&[NodeId], LIVE_MAX> = sets(slot).collect();
-            let is_moved = sets.iter().any(|set| !is_same(set, sets[0]));
-            let moved = if is_moved { Some(Moved::between(&sets)?) } else { None };
+            let newest = owners.last().expect("a history is never empty");
+            let older = &owners[..owners.len() - 1];
+            let rezoned: Vec<NodeId> = older.iter().flat_map(|it| rezoned(newest, it, Slot(slot))).collect();
+            let is_moved = !rezoned.is_empty() || sets.iter().any(|set| !is_same(set, sets[0]));
+            let moved = if is_moved { Some(Moved::between(&sets, &rezoned)?) } else { None };
             runs.push(SlotRun { slots: slot..end, moved });
         }
         Some(runs)
@@ -301,7 +314,7 @@ impl SlotRun {
 
 impl Moved {
     /// Combines the replica sets of a slot, given newest first. Returns `None` if the slot has too many replicas.
-    fn between(sets: &[&[NodeId]]) -> Option<Moved> {
+    fn between(sets: &[&[NodeId]], rezoned: &[NodeId]) -> Option<Moved> {
         let mut moved = Moved::default();
         for &node in sets.iter().copied().flatten() {
             if !moved.nodes.contains(&node) {
@@ -319,6 +332,7 @@ impl Moved {
             moved.empty |= set & !older;
         }
         let newest = seats[0];
+        moved.fetching = rezoned.iter().fold(0, |seats, &node| seats | moved.bit(node));
         for &older in &seats[1..] {
             moved.fetching |= newest & !older;
             if newest.count_ones() < older.count_ones() {
@@ -335,6 +349,19 @@ impl Moved {
     fn nodes_in(&self, seats: Mask) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().enumerate().filter(move |(at, _)| seats & (1 << at) != 0).map(|(_, &node)| node)
     }
+}
+
+/// Returns the replicas of `slot` under `newer` that were in another zone under `older`, with other replicas. A zone
+/// that merely gets a new name has the same local quorums as before.
+fn rezoned(newer: &Owners, older: &Owners, slot: Slot) -> impl Iterator<Item = NodeId> {
+    let group = move |owners: &Owners, zone: &Zone| -> PerReplica<NodeId> {
+        owners.zoned(slot).filter(|it| it.1 == zone).map(|it| it.0).collect()
+    };
+    let has_moved = move |&(node, zone): &(NodeId, &Zone)| {
+        let former = older.zoned(slot).find(|it| it.0 == node && it.1 != zone);
+        former.is_some_and(|(_, former)| !is_same(&group(newer, zone), &group(older, former)))
+    };
+    newer.zoned(slot).filter(has_moved).map(|(node, _)| node)
 }
 
 /// Returns whether two lists contain the same replicas.
@@ -372,7 +399,6 @@ mod tests {
 
     use super::*;
     use crate::base::checksum::state_hash;
-    use crate::base::id::Zone;
 
     fn member(node: u64, zone: u64, capacity: u16) -> Member {
         Member::new(NodeId(node), Zone(format!("z{zone}").into()), capacity, 0)
@@ -532,6 +558,32 @@ mod tests {
         assert!(
             during(&[&[1, 2, 3, 4], &[1, 2, 3]]).slots_to_fetch(NodeId(1)) > 0,
             "node 1 should fetch the slots that lose node 4 as a replica"
+        );
+    }
+
+    #[test]
+    fn a_replica_that_changes_its_zone_fetches_its_slots() {
+        let history = History::from(layout(3, flat(3)));
+        let next = history.newest().next(3, [flat(2), vec![member(3, 1, 1)]].concat(), Vec::new());
+        let old = history.id();
+        let history = history.followed_by(next.expect("valid")).expect("too many layouts");
+        let placement = Placement::during(&history, None).expect("too many replicas per slot");
+        assert!(placement.fetchers().eq([NodeId(3)]));
+        assert!(slots().all(|slot| placement.fetches(NodeId(3), slot) && !placement.gains(NodeId(3), slot)));
+        assert!(slots().all(|slot| placement.is_outdated(old, slot)));
+    }
+
+    #[test]
+    fn a_zone_that_only_changes_its_name_fetches_nothing() {
+        let history = History::from(layout(3, vec![member(1, 0, 1), member(2, 1, 1)]));
+        let next = history.newest().next(3, vec![member(1, 0, 1), member(2, 2, 1)], Vec::new());
+        let history = history.followed_by(next.expect("valid")).expect("too many layouts");
+        assert!(
+            Placement::during(&history, None)
+                .expect("too many replicas per slot")
+                .fetchers()
+                .next()
+                .is_none()
         );
     }
 

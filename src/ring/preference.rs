@@ -32,17 +32,43 @@ pub fn order(
     ranked.iter().map(|&(_, node)| node).collect()
 }
 
-/// Returns the next usable node clockwise that can stand in for a replica of `slot`. The node must not share a host
-/// with a replica of the slot or with any `taken` node, because that host would otherwise count twice.
+/// The nodes that a request prefers to involve: those in one zone, or all nodes alike.
+#[derive(Clone, Copy, Debug)]
+pub struct Vicinity<'a>(pub Option<&'a Zone>);
+
+impl Vicinity<'_> {
+    pub const ANYWHERE: Vicinity<'static> = Vicinity(None);
+
+    pub fn contains(self, placement: &Placement, node: NodeId) -> bool {
+        self.0.is_none_or(|zone| placement.member(node).is_some_and(|member| member.site.zone == *zone))
+    }
+
+    /// Returns the vicinity for the stand-in of `replica`. Hints for a replica elsewhere stay where other requests look
+    /// for them first.
+    pub fn of_seat(self, placement: &Placement, replica: NodeId) -> Self {
+        Vicinity(self.0.filter(|_| self.contains(placement, replica)))
+    }
+
+    /// Returns the [fallbacks](Placement::fallbacks) of `slot`: first those in the vicinity, then the others.
+    fn fallbacks(self, placement: &Placement, slot: Slot) -> impl Iterator<Item = NodeId> {
+        let is_near = move |&node: &NodeId| self.contains(placement, node);
+        let others = self.0.into_iter().flat_map(move |_| placement.fallbacks(slot));
+        placement.fallbacks(slot).filter(is_near).chain(others.filter(move |node| !is_near(node)))
+    }
+}
+
+/// Returns the next usable node that can stand in for a replica of `slot`. The node must not share a host with a
+/// replica of the slot or with any `taken` node, because that host would otherwise count twice.
 pub fn next_stand_in(
     placement: &Placement,
     slot: Slot,
+    vicinity: Vicinity,
     usable: impl Fn(NodeId) -> bool,
     taken: impl Iterator<Item = NodeId> + Clone,
 ) -> Option<NodeId> {
     let taken = taken.chain(placement.replicas(slot).iter().copied());
     let is_free = |node| !taken.clone().any(|other| placement.shares_host(node, other));
-    placement.fallbacks(slot).find(|&node| usable(node) && is_free(node))
+    vicinity.fallbacks(placement, slot).find(|&node| usable(node) && is_free(node))
 }
 
 /// Assigns a [stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in paired with
@@ -50,6 +76,7 @@ pub fn next_stand_in(
 pub fn stand_ins(
     placement: &Placement,
     slot: Slot,
+    vicinity: Vicinity,
     usable: impl Fn(NodeId) -> bool,
     unusable: &[NodeId],
 ) -> PerReplica<(NodeId, NodeId)> {
@@ -57,7 +84,10 @@ pub fn stand_ins(
     let mut pairs = PerReplica::new();
     for &replica in unusable {
         let taken = pairs.iter().map(|&(node, _)| node);
-        let Some(node) = next_stand_in(placement, slot, &usable, taken) else { break };
+        let Some(node) = next_stand_in(placement, slot, vicinity.of_seat(placement, replica), &usable, taken)
+        else {
+            break;
+        };
         pairs.push((node, replica));
     }
     pairs
@@ -110,8 +140,22 @@ mod tests {
         let fallbacks: Vec<NodeId> = placement.fallbacks(SLOT).collect();
         let down = [replicas[0], replicas[2], fallbacks[0]];
         let usable = |node| !down.contains(&node);
-        let pairs = stand_ins(&placement, SLOT, usable, &[replicas[0], replicas[2]]);
+        let pairs = stand_ins(&placement, SLOT, Vicinity::ANYWHERE, usable, &[replicas[0], replicas[2]]);
         assert_eq!(*pairs, [(fallbacks[1], replicas[0]), (fallbacks[2], replicas[2])]);
+    }
+
+    #[test]
+    fn a_replica_in_the_vicinity_gets_a_stand_in_from_there() {
+        let member = |node| Member::new(NodeId(node), zone(node % 3), 1, 0);
+        let placement = Placement::of(&Layout::new(1, 3, (1..=9).map(member).collect()).expect("valid"));
+        let (replicas, first) =
+            (placement.replicas(SLOT), placement.fallbacks(SLOT).next().expect("nine members"));
+        let near = *replicas.iter().find(|node| node.0 % 3 != first.0 % 3).expect("three zones");
+        let local = zone(near.0 % 3);
+        for &replica in replicas {
+            let (node, _) = stand_ins(&placement, SLOT, Vicinity(Some(&local)), |_| true, &[replica])[0];
+            assert!(if replica == near { node.0 % 3 == near.0 % 3 } else { node == first });
+        }
     }
 
     #[test]
@@ -119,8 +163,8 @@ mod tests {
         let placement = placement();
         let replicas = placement.replicas(SLOT).to_vec();
         let last = placement.fallbacks(SLOT).last().expect("six members");
-        let pairs = stand_ins(&placement, SLOT, |node| node == last, &replicas);
+        let pairs = stand_ins(&placement, SLOT, Vicinity::ANYWHERE, |node| node == last, &replicas);
         assert_eq!(*pairs, [(last, replicas[0])]);
-        assert!(stand_ins(&placement, SLOT, |_| false, &replicas).is_empty());
+        assert!(stand_ins(&placement, SLOT, Vicinity::ANYWHERE, |_| false, &replicas).is_empty());
     }
 }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError, FileKind, FileName};
+use crate::storage::Position;
 use crate::storage::error::OpenError;
 use crate::storage::frame::{FrameRead, Reader};
 use crate::storage::levels::Levels;
@@ -54,6 +55,8 @@ pub struct Inspection {
     pub tables: Vec<TableInfo>,
     /// The result that recovery would return if the store were opened; `None` if the logs cannot be replayed.
     pub recovery: Option<Recovery>,
+    /// The position of the last write that recovery would find, under the same condition.
+    pub end: Option<Position>,
     /// The total size of the files that passed checksum verification, in bytes.
     pub verified_bytes: u64,
     pub findings: Vec<Finding>,
@@ -70,7 +73,7 @@ pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskErro
         Ok(None) => {}
         Ok(Some(examined)) => {
             found.tables = list(&examined.levels);
-            found.recovery = Some(examined.recovery);
+            (found.recovery, found.end) = (Some(examined.recovery), Some(examined.end));
             check_tables(&examined.levels, verify, &mut found, disk);
         }
         Err(error) => {

@@ -140,15 +140,17 @@ impl Manifest {
         self.switch_to(next, &files, disk)
     }
 
-    /// Makes `current` demand all writes up to `end`, which must be durable. Returns false if the disk is full.
+    /// Makes `current` demand all durable edits and all writes up to `end`, which must be durable too. Returns false if
+    /// the disk is full.
     pub fn record_log_end(
         &mut self,
         end: Position,
         temp: FileName,
         disk: &mut dyn Disk,
     ) -> Result<bool, DiskError> {
-        let files = [(temp, CURRENT, self.current_with(end))];
-        self.switch_to(self.clone(), &files, disk)
+        let next = Manifest { pinned: self.durable, ..self.clone() };
+        let files = [(temp, CURRENT, next.current_with(end))];
+        self.switch_to(next, &files, disk)
     }
 
     /// Replaces `files` in order. Each has a temporary name, a final name and its contents. Returns false, and changes

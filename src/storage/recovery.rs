@@ -223,6 +223,8 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
 pub struct Examined {
     pub levels: Levels,
     pub recovery: Recovery,
+    /// The position of the last write that the store would have.
+    pub end: Position,
 }
 
 /// Reads the files that recovery would read, without modifying anything. Returns `None` if there is no store.
@@ -230,8 +232,8 @@ pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     let files = disk.list()?;
     Numbers::above(&files)?;
     let Survey { contents, replay, live, .. } = read(&files, disk)?;
-    let recovery = replay.found;
-    Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery }))
+    let (recovery, end) = (replay.found, replay.position);
+    Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery, end }))
 }
 
 /// Allocates file numbers above those of all existing files.

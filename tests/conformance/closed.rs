@@ -81,3 +81,34 @@ fn a_crash_during_a_stop_or_the_next_start_raises_no_false_alarm() {
         }
     }
 }
+
+#[test]
+fn a_manifest_that_loses_an_edit_after_a_clean_stop_is_damaged() {
+    let (mut store, _) = filled(small(), 1);
+    let files = store.disk.list().expect("the disk works");
+    let manifest = files.into_iter().find(|file| file.kind == FileKind::Manifest).expect("it exists");
+    let before = store.disk.len(manifest).expect("it exists");
+    while store.files(FileKind::Table) == 0 {
+        store.put("key", Some("value"));
+        store.pump().expect("the disk works");
+    }
+    let mut disk = close(store);
+    disk.truncate(manifest, before).expect("it exists");
+    assert!(
+        matches!(Store::open(small(), disk), Err((OpenError::Corrupt { file, .. }, _)) if file == manifest)
+    );
+}
+
+#[test]
+fn a_stop_rewrites_a_log_that_has_lost_a_durable_write() {
+    let (mut store, log) = filled(small(), 1);
+    let (len, mut byte) = (store.disk.len(log).expect("the log exists"), [0]);
+    store.disk.read_at(log, len - 1, &mut byte).expect("the disk works");
+    store
+        .disk
+        .truncate(log, len - 1)
+        .and_then(|()| store.disk.append(log, &[!byte[0]]))
+        .expect("the log exists");
+    assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(true));
+    assert_eq!(Store::must_open(small(), close(store)).get("last").as_deref(), Some("value"));
+}

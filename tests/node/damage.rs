@@ -306,6 +306,28 @@ fn irreparable_damage_persists_and_is_reported() {
     assert!(!unknown(&mut table, 1).is_empty());
 }
 
+#[test]
+fn a_sole_replica_can_abandon_its_damaged_keys() {
+    let mut table = Table::with(1, |config| {
+        (config.n, config.abandon_damage) = (1, true);
+        config.scrub_every = Duration::from_secs(1);
+        config.storage.cache_bytes = 0;
+    });
+    for number in 0..KEYS {
+        table.put(1, &key(number), "value");
+    }
+    restart(&mut table, 1);
+    assert!(rot(&mut table, 1, 1000) > 0);
+    let lost = unknown(&mut table, 1);
+    table.advance(Duration::from_secs(30));
+    assert!(table.count(Fact::DamageRepaired) > 0 && !lost.is_empty());
+    for key in (0..KEYS).map(key) {
+        assert!(lost.contains(&key) || table.get(1, &key).0 == ["value"], "{key} was intact");
+        table.put(1, &key, "later");
+        assert_eq!(table.get(1, &key).0, ["later"]);
+    }
+}
+
 /// Bits have flipped on every replica's disk, so some data is permanently lost. The nodes report the loss, and the keys
 /// can be written again.
 #[test]

@@ -2,7 +2,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::backup::three;
+use crate::backup::{back_up, run, text, three};
 use crate::kit::{Node, Scratch, Value, eventually, free_ports, held, kvnode, refused};
 
 /// Runs `kvnode data verify` and returns its report, having checked that the exit code matches.
@@ -178,10 +178,8 @@ fn a_replica_is_advised_to_start_with_an_empty_directory_and_recovers_its_data()
 
 #[test]
 fn a_stop_saves_the_data_of_a_node_whose_files_have_been_deleted() {
-    let (scratch, ports) = (Scratch::new(), free_ports(2));
-    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
-    node.start();
-    assert_eq!(node.connect().insist(&["SET", "key", "value"]), Value::from("OK"));
+    let scratch = Scratch::new();
+    let mut node = running(&scratch);
     for entry in fs::read_dir(node.data()).expect("a directory") {
         fs::remove_file(entry.expect("an entry").path()).expect("the directory is writable");
     }
@@ -189,4 +187,50 @@ fn a_stop_saves_the_data_of_a_node_whose_files_have_been_deleted() {
     assert!(node.log().contains("another program has deleted"), "{}", node.log());
     node.start();
     assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("value"));
+}
+
+/// Returns a running node that has one key, which is only in its log.
+fn running(scratch: &Scratch) -> Node {
+    let ports = free_ports(2);
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    node.start();
+    assert_eq!(node.connect().insist(&["SET", "key", "value"]), Value::from("OK"));
+    node
+}
+
+#[test]
+fn a_stop_saves_the_data_of_a_node_whose_log_or_manifest_has_been_replaced_by_a_copy() {
+    for kind in ["wal", "manifest"] {
+        let scratch = Scratch::new();
+        let mut node = running(&scratch);
+        let (path, copy) = (file(&node.data(), kind), scratch.0.join("copy"));
+        fs::copy(&path, &copy).and_then(|_| fs::rename(&copy, &path)).expect("the directory is writable");
+        assert_eq!(node.connect().insist(&["SET", "key", "later"]), Value::from("OK"));
+        assert!(node.terminate().success());
+        assert!(node.log().contains("another program has deleted"), "{}", node.log());
+        node.start();
+        assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("later"));
+    }
+}
+
+#[test]
+fn a_backup_of_a_damaged_log_fails_and_a_restart_mends_the_log() {
+    let zero_the_tail = |path: &Path| {
+        let mut bytes = fs::read(path).expect("a file");
+        let at = bytes.windows(5).rposition(|it| it == b"value").expect("the log has the value");
+        bytes[at..].fill(0);
+        fs::write(path, bytes).expect("the file is writable");
+    };
+    let truncate = |path: &Path| fs::write(path, []).expect("the file is writable");
+    for damage in [flip, zero_the_tail, truncate] {
+        let scratch = Scratch::new();
+        let (mut node, target) = (running(&scratch), scratch.0.join("backup"));
+        damage(&file(&node.data(), "wal"));
+        let output = run(&["backup", text(&target), "--node", &node.client.to_string()]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("stop the node with SIGTERM"), "{output:?}");
+        assert!(node.terminate().success());
+        node.start();
+        assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("value"));
+        assert_eq!(back_up(&node, &target)["verified"], true);
+    }
 }

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::IoSliceMut;
 use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use kvsim::base::checksum::fill_with_noise;
@@ -181,6 +182,14 @@ fn cached_keys_are_served_while_other_requests_wait_for_the_disk() {
         );
     }
     warm.insist(&["SET", "new", "value"]);
+    // A flush or compaction that is still running would bring the keys back into the page cache.
+    let mut files = Vec::new();
+    eventually("the end of all jobs", || {
+        thread::sleep(Duration::from_millis(500));
+        let entries = fs::read_dir(node.data()).expect("a directory").flatten();
+        let now: Vec<_> = entries.map(|it| (it.file_name(), it.metadata().map(|it| it.len()).ok())).collect();
+        (core::mem::replace(&mut files, now) == files).then_some(())
+    });
     if !evict(&node) {
         return eprintln!("skipped: set TMPDIR to a directory on a disk");
     }

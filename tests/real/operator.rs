@@ -112,3 +112,13 @@ fn an_operator_replaces_a_dead_machine_and_changes_a_capacity_without_losing_a_w
         assert_eq!(reader.insist(&["GET", &format!("load-{text}")]), Value::from(text.as_str()));
     }
 }
+
+#[test]
+fn the_name_of_a_node_cannot_contain_a_further_command() {
+    // Nothing listens on the node's port, so any other error would show that the tool tried to connect.
+    let (scratch, ports) = (Scratch::new(), free_ports(2));
+    let node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    for line in ["plan --remove x\nFLUSHALL", "remove a\tb", "force 'a'"] {
+        assert!(cluster(&node, line).contains("without spaces or quotes"), "{line}");
+    }
+}

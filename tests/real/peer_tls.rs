@@ -133,7 +133,23 @@ fn a_node_with_a_secret_and_a_certificate_accepts_either() {
     for one in [&secret, &certificate] {
         let both = start(&scratch, None, &format!("{certificate}{secret}"));
         start(&scratch, Some(&both), one).await_members(2);
+        assert!(!log(&both).contains("trying the secret"), "{}", log(&both));
     }
+    let both = start(&scratch, None, &format!("{certificate}{secret}"));
+    let foreign = Authority::new(&scratch, "foreign");
+    let faulty = start(&scratch, Some(&both), &(settings(&authority, "node", &foreign) + &secret));
+    faulty.await_members(2);
+    await_warning(&faulty, "trying the secret instead");
+}
+
+#[test]
+fn a_node_without_a_certificate_says_so() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.issue("node", &peer());
+    let seed = start(&scratch, None, "");
+    let node = start(&scratch, Some(&seed), &settings(&authority, "node", &authority));
+    await_warning(&node, "the other node has no certificate");
 }
 
 #[test]

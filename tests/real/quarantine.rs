@@ -61,6 +61,23 @@ fn a_restored_node_stops_in_another_cluster_but_absorbs_an_empty_first_seed() {
 }
 
 #[test]
+fn the_restored_survivor_of_a_forced_layout_absorbs_an_empty_first_seed() {
+    let scratch = Scratch::new();
+    let (mut nodes, backup) = (pair(&scratch), scratch.0.join("backup"));
+    found(&mut nodes, "old");
+    back_up(&nodes[1], &backup);
+    wipe(&mut nodes[0]);
+    replace(&mut nodes[1], &backup);
+    nodes[1].start();
+    nodes[1].connect().insist(&["KV.CLUSTER", "FORCE", "n0"]);
+    eventually("the forced layout", || (nodes[1].info("layout") > 1).then_some(()));
+    configure(&nodes[0], "founders = 2", "founders = 1");
+    configure(&nodes[0], "node = 'n0'", "node = 'n2'");
+    nodes[0].start();
+    await_value(&nodes[0], "old");
+}
+
+#[test]
 fn the_backup_of_a_lone_node_does_not_merge_with_another_lone_node() {
     let (scratch, ports) = (Scratch::new(), free_ports(4));
     let mut nodes = [0, 2].map(|at| {

@@ -6,7 +6,9 @@ use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use clap::{Args, FromArgMatches};
 use kvsim::real::tls::pem::{Pem, Purpose, client_settings};
+use kvsim::real::tools::remote::Tls;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -323,6 +325,14 @@ fn all_tools_can_use_tls() {
         assert!(output.status.success(), "{output:?}");
         assert!(String::from_utf8_lossy(&output.stdout).contains(said), "{output:?}");
     }
+    let matches = Tls::augment_args(clap::Command::new("tool")).get_matches_from(["tool", "--tls-ca", &ca]);
+    let remote =
+        Tls::from_arg_matches(&matches).expect("valid options").remote(&address).expect("a valid CA");
+    assert_eq!(
+        remote.options(),
+        format!("--node {address} --tls-ca {ca}"),
+        "suggested commands must use TLS too"
+    );
 }
 
 #[test]

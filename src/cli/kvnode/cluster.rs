@@ -69,7 +69,7 @@ enum Change {
     /// too.
     Force {
         /// The complete list of unresponsive nodes, as shown by `status`.
-        #[arg(value_name = "NODE")]
+        #[arg(value_name = "NODE", value_parser = name)]
         gone: Vec<String>,
         /// Show what data would be lost, without changing anything.
         #[arg(long)]
@@ -80,7 +80,7 @@ enum Change {
 #[derive(Debug, Args)]
 struct Subject {
     /// The node's ID or address, as listed by `status`.
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = name)]
     name: String,
     /// Show what data would move, without changing anything.
     #[arg(long)]
@@ -90,10 +90,10 @@ struct Subject {
 #[derive(Debug, Args)]
 struct Edits {
     /// Add this node as a member. Can be repeated.
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", value_parser = name)]
     add: Vec<String>,
     /// Remove this member. Can be repeated.
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", value_parser = name)]
     remove: Vec<String>,
     /// Remove the members even if they are down and hold data that no other member has. That data will be lost.
     #[arg(long, requires = "remove")]
@@ -101,6 +101,14 @@ struct Edits {
     /// Change the number of replicas per key.
     #[arg(long, value_name = "N")]
     replicas: Option<u8>,
+}
+
+/// Parses a node's ID or address. It becomes one word of an inline command, so it must not start another.
+fn name(text: &str) -> Result<String, &'static str> {
+    match !text.is_empty() && text.chars().all(|it| it.is_ascii_graphic() && !"\"'".contains(it)) {
+        true => Ok(text.into()),
+        false => Err("give one node's ID or address, as listed by `status`, without spaces or quotes"),
+    }
 }
 
 impl Edits {

@@ -22,7 +22,7 @@ use crate::node::replica::{Replica, votes};
 use crate::node::request::{Command, Expiry, Rejection};
 use crate::quorum::need::{Knob, shortfall};
 use crate::quorum::tally::Level;
-use crate::ring::preference;
+use crate::ring::preference::{self, Vicinity};
 
 /// The number of round trips that a forwarded change to a busy register may take. It waits for an earlier round, and
 /// needs two more whenever its home is outbid.
@@ -172,7 +172,8 @@ pub fn hand_back(
     let Some(mut short) = shortfall(&demands, |_| replicas.mask(is_prompt)) else { return Ok(()) };
     let needs_stand_in = |&node: &NodeId| !is_prompt(node) && replicas.seat_counts(node, &demands);
     let absent: PerReplica<NodeId> = replicas.nodes().iter().copied().filter(needs_stand_in).collect();
-    let stand_ins = preference::stand_ins(route.placement, route.slot, is_prompt, &absent);
+    let stand_ins =
+        preference::stand_ins(route.placement, route.slot, Vicinity::ANYWHERE, is_prompt, &absent);
     let seats = replicas.mask(|node| is_prompt(node) || stand_ins.iter().any(|pair| pair.1 == node));
     if consistency.sloppy && shortfall(&demands, |_| seats).is_none() {
         // This tells the sender that only true replicas are lacking, so it can insist with good prospects.

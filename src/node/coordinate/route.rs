@@ -12,7 +12,7 @@ use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
-use crate::ring::preference::stand_ins;
+use crate::ring::preference::{Vicinity, stand_ins};
 
 /// A request's slot, together with the information needed to determine which replicas count towards its quorum.
 #[derive(Clone, Copy)]
@@ -27,14 +27,10 @@ impl Route<'_> {
     /// Returns the key's replicas. A replica counts as local if it shares a zone with the node that the client
     /// contacted, even if the coordinator is in another zone.
     pub fn replicas(&self) -> Replicas {
-        let nodes = self.placement.replicas(self.slot).iter();
-        let zoned = nodes
-            .map(|&node| (node, &self.placement.member(node).expect("every replica is a member").site.zone));
-        let replicas = Replicas::new(self.placement.layout().n, self.zone, zoned);
-        match self.placement.sets(self.slot) {
-            Some(sets) => replicas.in_sets(sets),
-            None => replicas,
-        }
+        let mut sets = self.placement.zoned_sets(self.slot);
+        let newest = sets.next().expect("a history is never empty");
+        let replicas = Replicas::new(self.placement.layout().n, self.zone, newest);
+        sets.fold(replicas, |replicas, older| replicas.with_set(self.zone, older))
     }
 }
 
@@ -106,7 +102,8 @@ fn refuse_hopeless(
     let absent = replicas.nodes().iter().copied();
     let absent = absent.filter(|&node| !ctx.usable(node) && replicas.seat_counts(node, demands));
     let absent = if sloppy { absent.collect() } else { PerReplica::new() };
-    let stand_ins = stand_ins(route.placement, route.slot, |node| ctx.may_respond(node), &absent);
+    let stand_ins =
+        stand_ins(route.placement, route.slot, Vicinity::ANYWHERE, |node| ctx.may_respond(node), &absent);
     let seats = replicas.mask(|node| stand_ins.iter().any(|(_, replica)| *replica == node));
     let have = |knob| if matches!(knob, Knob::R | Knob::W) { usable | seats } else { usable };
     match shortfall(demands, have) {

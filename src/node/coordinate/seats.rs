@@ -3,13 +3,13 @@
 
 use alloc::vec::Vec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::limits::PerReplica;
 use crate::base::sorted::OrderBy;
 use crate::node::context::Context;
 use crate::quorum::tally::Level;
 use crate::ring::placement::Placement;
-use crate::ring::preference;
+use crate::ring::preference::{self, Vicinity};
 
 /// The number of nodes that a request asks for the hints of a replica that it does not rely on.
 const KEEPERS_OF_ONE: usize = 2;
@@ -40,12 +40,24 @@ impl StandIns {
     }
 }
 
+/// Returns the vicinity of a request from `zone`. Clients choose `local-quorum` in order not to wait for other zones.
+/// Other requests have no preference, so that coordinators in different zones choose the same stand-ins.
+pub fn vicinity(level: Level, zone: &Zone) -> Vicinity<'_> {
+    Vicinity((level == Level::LocalQuorum).then_some(zone))
+}
+
 /// Chooses stand-ins for the `absent` replicas.
-pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, ctx: &Context) -> StandIns {
+pub fn stand_ins(
+    placement: &Placement,
+    slot: Slot,
+    vicinity: Vicinity,
+    absent: PerReplica<NodeId>,
+    ctx: &Context,
+) -> StandIns {
     if absent.is_empty() {
         return StandIns { pairs: PerReplica::new(), alone: absent };
     }
-    let pairs = preference::stand_ins(placement, slot, |node| ctx.responds(node), &absent);
+    let pairs = preference::stand_ins(placement, slot, vicinity, |node| ctx.responds(node), &absent);
     let mut alone = absent;
     alone.retain(|node| pairs.iter().all(|(_, target)| target != node));
     StandIns { pairs, alone }
@@ -67,11 +79,13 @@ pub fn dead_first(
 pub fn further_stand_in(
     placement: &Placement,
     slot: Slot,
+    vicinity: Vicinity,
     seated: impl Iterator<Item = NodeId> + Clone,
     ctx: &Context,
 ) -> Option<NodeId> {
-    preference::next_stand_in(placement, slot, |node| ctx.responds(node), seated.clone())
-        .or_else(|| preference::next_stand_in(placement, slot, |node| ctx.may_respond(node), seated))
+    preference::next_stand_in(placement, slot, vicinity, |node| ctx.responds(node), seated.clone()).or_else(
+        || preference::next_stand_in(placement, slot, vicinity, |node| ctx.may_respond(node), seated),
+    )
 }
 
 /// The keepers that a request is prepared to ask.
@@ -88,11 +102,6 @@ pub enum Reach {
 }
 
 impl Reach {
-    /// The deletion of an expired key reads from all replicas, and must see a hinted extension of the key's lifetime.
-    pub fn of_read(level: Level) -> Reach {
-        if level == Level::All { Reach::Responsive } else { Reach::Prompt }
-    }
-
     fn includes(self, keeper: NodeId, slot: Slot, ctx: &Context) -> bool {
         match self {
             Reach::Prompt => ctx.keeps_up(keeper),
@@ -108,15 +117,22 @@ impl Reach {
 
 /// How a request chooses among the nodes that keep hints.
 #[derive(Clone, Copy, Debug)]
-pub struct Inquiry {
+pub struct Inquiry<'a> {
     pub reach: Reach,
+    pub vicinity: Vicinity<'a>,
     /// The replica that the request [does not rely on](most_hinted).
     pub doubted: Option<NodeId>,
 }
 
-impl Inquiry {
-    /// Returns the nodes to ask for their hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same
-    /// order, so the nodes listed first are the most likely to keep hints for keys in this slot.
+impl Inquiry<'_> {
+    /// The deletion of an expired key reads from all replicas, and must see a hinted extension of the key's lifetime.
+    pub fn of_read(level: Level, zone: &Zone) -> Inquiry<'_> {
+        let reach = if level == Level::All { Reach::Responsive } else { Reach::Prompt };
+        Inquiry { reach, vicinity: vicinity(level, zone), doubted: None }
+    }
+
+    /// Returns the nodes to ask for their hints for replicas of `slot`. Stand-ins are chosen in the same order, so the
+    /// nodes listed first are the most likely to keep hints for keys in this slot.
     pub fn keepers(self, placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {
         self.keepers_where(|_| true, placement, slot, ctx)
     }
@@ -134,9 +150,17 @@ impl Inquiry {
             return Vec::new();
         }
         let replicas = placement.replicas(slot);
-        let keeps = |node: &NodeId| replicas.iter().any(|&replica| known.keeps(*node, replica));
-        let keepers =
-            placement.fallbacks(slot).filter(|node| keeps(node) && self.reach.includes(*node, slot, ctx));
+        let is_near = |node| self.vicinity.contains(placement, node);
+        let awaited = awaited_from_afar(placement, slot, self.vicinity, ctx);
+        let keeps = |node| {
+            let targets = if is_near(node) { replicas } else { &awaited };
+            targets.iter().any(|&replica| known.keeps(node, replica))
+        };
+        let all =
+            || placement.fallbacks(slot).filter(|&node| keeps(node) && self.reach.includes(node, slot, ctx));
+        // Requests from this vicinity have left their hints on its first node, and all others on the first of the ring.
+        let nearest = self.vicinity.0.and_then(|_| all().find(|&node| is_near(node)));
+        let keepers = nearest.into_iter().chain(all().filter(|&node| Some(node) != nearest));
         // During a long outage, most nodes keep some hint for a dead replica. Asking them all would overload a large
         // cluster, and a write that the other replicas have missed has left hints for those replicas too.
         let dead = only_dead_replica(placement, slot, ctx).filter(|_| placement.sets(slot).is_none());
@@ -147,6 +171,28 @@ impl Inquiry {
         });
         keepers.filter(|&node| must_ask(node)).take(ctx.config.limits.keepers_asked).collect()
     }
+}
+
+/// Returns the replicas whose hints are worth a round trip beyond the `vicinity`. If a majority of the local replicas
+/// responds, the request relies on no others. Nor does it need the hints for a single dead one, because the rest have
+/// every local write or its hints.
+fn awaited_from_afar(
+    placement: &Placement,
+    slot: Slot,
+    vicinity: Vicinity,
+    ctx: &Context,
+) -> PerReplica<NodeId> {
+    let all = placement.replicas(slot).iter().copied();
+    // During a layout change, a local quorum may include remote replicas.
+    if vicinity.0.is_none() || placement.sets(slot).is_some() {
+        return all.collect();
+    }
+    let local: PerReplica<NodeId> = all.clone().filter(|&node| vicinity.contains(placement, node)).collect();
+    if local.iter().filter(|&&node| ctx.responds(node)).count() <= local.len() / 2 {
+        return all.collect();
+    }
+    let dead = only_dead(&local, ctx);
+    local.into_iter().filter(|&node| Some(node) != dead).collect()
 }
 
 /// Returns the replica of `slot` for which many nodes keep hints, if the other replicas respond and a request at
@@ -188,9 +234,13 @@ pub fn is_worth_waiting_for(node: NodeId, slot: Slot, ctx: &Context) -> bool {
 /// Returns the unusable replica of `slot` if all the others respond and form a majority of each replica set.
 pub fn only_dead_replica(placement: &Placement, slot: Slot, ctx: &Context) -> Option<NodeId> {
     let replicas = placement.replicas(slot);
-    let mut absent = replicas.iter().copied().filter(|&node| !ctx.responds(node));
-    let dead = absent.next().filter(|&node| !ctx.usable(node))?;
     let are_many =
         placement.sets(slot).map_or(replicas.len() > 2, |sets| sets.iter().all(|set| set.count_ones() > 2));
-    (absent.next().is_none() && are_many).then_some(dead)
+    only_dead(replicas, ctx).filter(|_| are_many)
+}
+
+/// Returns the unusable node among `nodes` if all the others respond.
+fn only_dead(nodes: &[NodeId], ctx: &Context) -> Option<NodeId> {
+    let mut absent = nodes.iter().copied().filter(|&node| !ctx.responds(node));
+    absent.next().filter(|&node| !ctx.usable(node) && absent.next().is_none())
 }

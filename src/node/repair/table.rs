@@ -341,10 +341,11 @@ fn relies_on_newcomers(suspect: &Suspect, me: NodeId, placement: &Placement) -> 
 
 impl TableRepairTask {
     /// Starts repairing a table. Returns `None` if this node is the only replica of an affected slot, because no other
-    /// node has the lost data.
+    /// node has the lost data, unless the operator has given that data up.
     fn begin(suspect: Suspect, placement: &Placement, ctx: &mut Context) -> Option<TableRepairTask> {
         let me = ctx.me();
-        let parts = has_sources(&suspect, me, placement).then(|| parts(&suspect))?;
+        let parts =
+            (ctx.config.abandon_damage || has_sources(&suspect, me, placement)).then(|| parts(&suspect))?;
         let slots = affected(&parts, me, placement);
         let replicas: SortedSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);

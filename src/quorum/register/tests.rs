@@ -126,15 +126,9 @@ impl Run {
     fn poll(&self, layouts: u32) -> Poll {
         let zone = Zone("z".into());
         let (old, new) = self.sets;
-        let union: BTreeSet<u64> = match layouts {
-            0 => old.iter().copied().collect(),
-            1 => old.iter().chain(new).copied().collect(),
-            _ => new.iter().copied().collect(),
-        };
-        let replicas = Replicas::new(3, &zone, union.into_iter().map(|node| (NodeId(node), &zone)));
-        let mask = |set: &[u64]| replicas.mask(|node| set.contains(&node.0));
-        let sets = [mask(new), mask(old)];
-        let replicas = if layouts == 1 { replicas.in_sets(&sets) } else { replicas };
+        let set = |nodes: &'static [u64]| nodes.iter().map(|&node| (NodeId(node), &zone));
+        let replicas = Replicas::new(3, &zone, set(if layouts == 0 { old } else { new }));
+        let replicas = if layouts == 1 { replicas.with_set(&zone, set(old)) } else { replicas };
         let need = replicas.need(Level::Quorum).expect("a quorum is achievable");
         Poll::new(replicas, need)
     }

@@ -46,7 +46,7 @@ const TEXTS: [&str; 11] = [
 ];
 /// Settings whose values must not appear in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 44] = [
+const OTHER_SETTINGS: [&str; 45] = [
     "sync",
     "client",
     "peer",
@@ -82,6 +82,7 @@ const OTHER_SETTINGS: [&str; 44] = [
     "limits.clients_bytes_max",
     "storage.memtable_bytes",
     "storage.cache_bytes",
+    "storage.abandon_damage",
     "timing.gossip_every",
     "timing.suspect_after",
     "timing.exchange_every",

@@ -135,6 +135,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("limits.clients_bytes_max", redis.clients_bytes_max.to_string()),
         ("storage.memtable_bytes", node.storage.memtable_bytes.to_string()),
         ("storage.cache_bytes", node.storage.cache_bytes.to_string()),
+        ("storage.abandon_damage", node.abandon_damage.to_string()),
         ("timing.gossip_every", node.gossip_every.to_string()),
         ("timing.suspect_after", node.suspect_after.to_string()),
         ("timing.exchange_every", node.exchange_every.to_string()),

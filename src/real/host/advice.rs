@@ -66,7 +66,7 @@ impl Prospects {
             | OpenError::Storage(storage::OpenError::Corrupt { .. }) => self.replacement(),
             OpenError::Disk(DiskError::Full)
             | OpenError::Storage(storage::OpenError::Disk(DiskError::Full)) => {
-                "Free up space without deleting the node's files, and start the node again".into()
+                "Free up space or inodes without deleting the node's files, and start the node again".into()
             }
             OpenError::Disk(_) | OpenError::Storage(storage::OpenError::Disk(_)) | OpenError::Scan(_) => {
                 format!(

@@ -23,6 +23,7 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::Answer;
 
+pub const NO_MEMBER: &str = "this node is not a member of a cluster, so its backup may hold no keys";
 const DISPLACED: &str = "the `data` path no longer leads to the node's directory: put it back, and retry";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -33,10 +34,12 @@ pub struct Moment {
     pub growing: Vec<(String, u64)>,
     /// The names of the small files, with their Base64-encoded contents.
     pub small: Vec<(String, String)>,
-    /// The member's peer address. Older builds send neither this field nor the next.
+    /// The member's peer address. Older builds send neither this field nor the following ones.
     pub address: Option<String>,
     /// Why a backup taken now may lack acknowledged writes.
     pub warning: Option<String>,
+    /// The position of the last durable write. A copy whose log ends earlier is damaged, although it may look torn.
+    pub durable: Option<u64>,
 }
 
 impl Moment {
@@ -56,8 +59,8 @@ pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
         }
     });
     let text = found.and_then(|moment| {
-        let moment =
-            Moment { address: Some(look.config().address.to_string()), warning: warning(look), ..moment };
+        let (address, durable) = (Some(look.config().address.to_string()), Some(look.durable().0));
+        let moment = Moment { address, warning: warning(look), durable, ..moment };
         // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
     });
@@ -67,7 +70,7 @@ pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
 fn warning(look: Look) -> Option<String> {
     let me = look.view().own_news().card.node;
     let Some(placement) = look.placement().filter(|placement| placement.member(me).is_some()) else {
-        return Some("this node is not a member of a cluster, so its backup may hold no keys".into());
+        return Some(NO_MEMBER.into());
     };
     if look.status().rebuilding {
         return Some(

@@ -53,7 +53,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
     let next = orders::outcome(&orders, look, &status)?;
     let after = Placement::of(&look.pinned(next, placement));
     if is_order && *changes == [Change::Abort { is_forced: false }] {
-        orders::check_abort(&orders, placement)?;
+        orders::check_abort(&orders, placement, look.config().consistency.w)?;
     }
     orders::check_availability(&orders, look, placement, &after)?;
     orders::check_copies(&orders, look, placement.layout(), after.layout())?;
@@ -69,12 +69,13 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
 /// Returns the cluster's members and state, as seen by this node.
 pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();
-    let abort = look.abort().zip(placement);
+    let (abort, w) = (look.abort().zip(placement), look.config().consistency.w);
     let members: Vec<Value> =
         status.members.iter().map(|member| describe_member(member, status.node, look)).collect();
     json!({
         "node": status.node.to_string(),
         "layout": status.layout,
+        "founders": look.config().founders,
         "replicas": placement.map(|placement| placement.layout().n),
         "replicas_now": placement.map(|placement| placement.layout().copies()),
         "strong": placement.map(|placement| placement.layout().strong.all().collect::<Vec<_>>()),
@@ -91,7 +92,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         "damaged_tables": status.damaged_tables,
         "pending": look.has_plan(),
         "abortable": look.abort().is_some_and(|abort| orders::outcome(&abort, look, status).is_ok()),
-        "abort_needs_force": abort.is_some_and(|(abort, it)| orders::check_abort(&abort, it).is_err()),
+        "abort_needs_force": abort.is_some_and(|(abort, it)| orders::check_abort(&abort, it, w).is_err()),
         "layouts_full": look.has_no_room(),
         "replicas_full": look.has_too_many_replicas(),
         "nodes_wanted": status.nodes_wanted,
@@ -180,12 +181,13 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         let gains = count(&|slot| after.keeps(node, slot) && !before.owns(node, slot));
         let loses = count(&|slot| before.keeps(node, slot) && !after.keeps(node, slot));
         let slots = count(&|slot| after.keeps(node, slot));
+        let is_source = look.is_usable(node) || !after.layout().is_lost(node);
         (moved, most) = (moved + gains, gains.max(most));
         moves.push(json!({
             "node": node.to_string(),
             "gains": gains,
             "loses": loses,
-            "hands_over": loses > 0 && after.member(node).is_none() && !after.layout().is_lost(node),
+            "hands_over": loses > 0 && after.member(node).is_none() && is_source,
             "lacks_space": gains > 0 && !look.view().standing(node).load.has_space(),
             "slots": slots,
             "bytes": bytes(slots),

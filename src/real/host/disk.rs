@@ -297,8 +297,12 @@ impl Disk for RealDisk {
         }
     }
 
+    /// A copy in place of a file that is still growing is no better than none, because it misses all later appends.
     fn has_lost(&mut self, file: FileName) -> bool {
-        self.folder.directory.lacks(&file.to_string())
+        let (directory, name) = (&self.folder.directory, file.to_string());
+        let growing =
+            self.already_open(file).filter(|_| matches!(file.kind, FileKind::Wal | FileKind::Manifest));
+        directory.lacks(&name) || growing.is_some_and(|open| directory.has_replaced(&name, open.handle()))
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {

@@ -50,6 +50,17 @@ fn is_directory(path: &Path) -> io::Result<bool> {
     }
 }
 
+/// Logs a warning if `data` has directories for more than the `running` members. Nothing else would connect their
+/// absence from the cluster with the setting.
+pub fn warn_of_idle_members(data: &Path, running: u16) {
+    if let Some(stored) = count_members(data).ok().filter(|&stored| stored > usize::from(running)) {
+        tracing::warn!(
+            "the data directory has {stored} members, but `members` is {running}: unless the others have left the \
+             cluster, set `members = {stored}` and restart the node"
+        );
+    }
+}
+
 /// Returns the number of members up to the last one that has a directory. Unlike [`of_members`], looks past a gap.
 pub fn count_members(data: &Path) -> io::Result<usize> {
     let mut count = 1;

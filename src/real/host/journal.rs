@@ -97,6 +97,15 @@ fn log_disk(fact: Fact, look: Look) {
             "the disk is almost full, so this node stores only deletes: delete keys, free up space or add nodes"
         ),
         Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
+        Fact::DamageTooLarge if is_only_replica(look) => {
+            error!(
+                "the damage is too extensive to give up, and no other replica has the data: restore a backup"
+            );
+        }
+        Fact::DamageFound if is_only_replica(look) => error!(
+            file = look.table_under_repair().map(tracing::field::display),
+            "a table is damaged, and `storage.abandon_damage` is set: giving up its damaged keys for good"
+        ),
         Fact::DamageTooLarge => warn!(
             "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
              at the same address with an empty one, apart from any `member-N` subdirectories"
@@ -112,16 +121,21 @@ fn log_disk(fact: Fact, look: Look) {
         ),
         Fact::DamageRemains => warn!(
             "a table is damaged, and no other replica has its keys: check the health of the disk; if reads keep \
-             failing, stop this node and run `kvnode data verify`"
+             failing, restore a backup, or give up the damaged keys by restarting with `storage.abandon_damage = true`"
         ),
         Fact::FileDeleted => error!(
-            "another program has deleted the log or the identity file: rewriting the data from memory and from open \
-             files; a crash now would lose it. Never delete files in the data directory, not even `wal-*`"
+            "another program has deleted or replaced the log, manifest or identity file: rewriting the data from \
+             memory and open files; a crash now would lose it. Never delete files in the data directory, not \
+             even `wal-*`"
         ),
         Fact::TreesCounted => info!("the Merkle trees have been recomputed"),
         Fact::DamageRepaired => info!("a damaged table has been repaired"),
         _ => {}
     }
+}
+
+fn is_only_replica(look: Look) -> bool {
+    look.placement().is_some_and(|placement| placement.layout().copies() == 1)
 }
 
 /// Logs a warning if the cluster of `theirs` ignores this node, which seems to have outlived its own cluster. Returns

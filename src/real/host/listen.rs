@@ -18,6 +18,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub trait Serve: Clone + Send + 'static {
     /// Returns the maximum number of concurrent connections.
     fn max(&self) -> usize;
+    /// Returns how many connections may be waiting to authenticate.
+    fn strangers_max(&self) -> usize {
+        usize::MAX
+    }
     /// Returns how long the other end may take to authenticate, or `None` if there is no deadline.
     fn patience(&self) -> Option<Duration> {
         Some(PATIENCE)
@@ -50,6 +54,9 @@ pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Re
                 let _best_effort = stream.try_write(server.refusal());
             }
             Ok((stream, address)) => {
+                if strangers.count() >= server.strangers_max() {
+                    strangers.make_room();
+                }
                 let (proof, stranger) = strangers.enter(address.ip());
                 let leaving = stranger.must_leave(server.patience());
                 let serving = server.clone().serve(stream, proof, stop.clone());

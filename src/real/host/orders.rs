@@ -10,6 +10,7 @@ use crate::node::cluster::plan::{Order, Orders};
 use crate::node::config::ConfigError;
 use crate::node::look::Look;
 use crate::node::status::{MemberStatus, Status};
+use crate::quorum::tally::Level;
 use crate::ring::layout::{Layout, LayoutError};
 use crate::ring::placement::Placement;
 
@@ -244,11 +245,13 @@ pub fn check_room(orders: &Orders, look: Look, before: &Placement, after: &Place
 }
 
 /// Returns an error if an abort would abandon a majority of a slot's new replicas. If those nodes are merely cut off,
-/// they may have completed the change among themselves and acknowledged writes since.
-pub fn check_abort(orders: &Orders, placement: &Placement) -> Result<(), String> {
+/// they may have completed the change among themselves and acknowledged writes since. If the default `w` is no
+/// majority, fewer nodes suffice for that.
+pub fn check_abort(orders: &Orders, placement: &Placement, w: Level) -> Result<(), String> {
     let forced = orders.nodes.iter().filter(|(_, order)| **order == Order::ForceLeave);
     let forced: Vec<NodeId> = forced.map(|(&node, _)| node).collect();
-    if !placement.loses_majority(&forced) {
+    let is_safe = forced.is_empty() || w == Level::EachQuorum || w.is_majority(placement.layout().n);
+    if is_safe && !placement.loses_majority(&forced) {
         return Ok(());
     }
     Err(format!(

@@ -152,6 +152,8 @@ impl Owner {
         while ended.is_none() {
             self.publish();
             self.links.flush();
+            let look = self.node.look();
+            self.links.renew_stalled(std::time::Instant::now(), |node| look.reaches(node));
             let owes_outcomes = || self.node.look().owes_outcomes() || self.parked.has_forwards();
             if let Some(signal) = self.forwards_ended.take_if(|_| !owes_outcomes()) {
                 let _late = signal.send(());

@@ -161,7 +161,8 @@ impl Quarantine {
         match message {
             Message::Gossip(gossip) | Message::Attested(gossip, _) => {
                 let address = &gossip.sender.card.address;
-                let may_be_founder = from.layout.version == 1 && own.layout().members().len() > 1;
+                let has_had_peers = own.layout().members().len() > 1 || own.history().may_have_been_forced();
+                let may_be_founder = from.layout.version == 1 && has_had_peers;
                 if may_be_founder && now.since(*self.asked.get_or_insert(now)) < PATIENCE {
                     return Verdict::Ask(address.clone());
                 }

@@ -19,7 +19,7 @@ use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
 use crate::real::host::outage::Outage;
 use crate::ring::placement::Placement;
-use crate::ring::preference::stand_ins;
+use crate::ring::preference::{Vicinity, stand_ins};
 use crate::storage::Statistics;
 
 /// The number of slots shown in the status page's ring diagram.
@@ -146,7 +146,8 @@ fn is_served(look: Look, route: &Route, consistency: &Consistency) -> bool {
     let usable = replicas.mask(|node| look.reaches(node));
     let absent = replicas.nodes().iter().copied().filter(|&node| consistency.sloppy && !look.reaches(node));
     let absent: PerReplica<_> = absent.filter(|&node| replicas.seat_counts(node, &demands)).collect();
-    let seats = stand_ins(route.placement, route.slot, |node| look.reaches(node), &absent);
+    let seats =
+        stand_ins(route.placement, route.slot, Vicinity::ANYWHERE, |node| look.reaches(node), &absent);
     let filled = usable | replicas.mask(|node| seats.iter().any(|&(_, replica)| replica == node));
     let have = |knob| if knob == Knob::W { filled } else { usable };
     shortfall(&demands, have).is_none()

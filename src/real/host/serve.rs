@@ -88,6 +88,10 @@ impl Process {
     async fn start(config: &NodeConfig) -> Result<Process, ServeError> {
         let Allowed { clients: clients_max, peers: peers_max, .. } =
             descriptors::reserve(config.redis.clients_max, config.members);
+        folder::warn_of_idle_members(&config.data, config.members);
+        if config.node.abandon_damage {
+            warn!("`storage.abandon_damage` lets this node give up data: remove it once the damage is gone");
+        }
         let (node, redis) = (first_seed::recognised(config).await, Settings { clients_max, ..config.redis });
         let config = &NodeConfig { node, redis, ..config.clone() };
         let listener = Listener::open("clients", config.client).await.map_err(ServeError::Listen)?;

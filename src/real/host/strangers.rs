@@ -22,6 +22,7 @@ pub struct Strangers(Arc<Mutex<List>>);
 #[derive(Debug, Default)]
 struct List {
     last: u64,
+    count: usize,
     /// The eviction signals for each network's strangers, oldest first.
     networks: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
 }
@@ -69,11 +70,15 @@ impl Strangers {
         let (proof, proved) = oneshot::channel();
         let (expel, expelled) = oneshot::channel();
         let mut list = self.lock();
-        list.last += 1;
+        (list.last, list.count) = (list.last + 1, list.count + 1);
         let number = list.last;
         list.networks.entry(network).or_default().insert(number, expel);
         let proof = Proof { strangers: self.clone(), network, number, proved: proof };
         (proof, Stranger { strangers: self.clone(), network, number, proved, expelled })
+    }
+
+    pub fn count(&self) -> usize {
+        self.lock().count
     }
 
     /// Evicts a stranger. Returns false if there are none.
@@ -97,6 +102,7 @@ impl List {
     fn remove(&mut self, network: IpAddr, number: u64) -> Option<oneshot::Sender<()>> {
         let strangers = self.networks.get_mut(&network)?;
         let expel = strangers.remove(&number);
+        self.count -= usize::from(expel.is_some());
         if strangers.is_empty() {
             self.networks.remove(&network);
         }

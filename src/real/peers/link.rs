@@ -6,8 +6,11 @@
 //! client's later writes. A link therefore has a *patience*, which equals the node's request timeout. The link closes a
 //! connection whose peer has acknowledged nothing for that long, so that TCP does not deliver the frames when a
 //! partition heals. It also drops the frames that have waited too long for a connection.
+//!
+//! A proxy acknowledges bytes whether or not it forwards them, so a link also [reconnects](Links::renew_stalled) if its
+//! peer does not reply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::string::ToString;
@@ -32,6 +35,7 @@ use crate::real::peers::names::{self, Name, Resolver};
 use crate::real::peers::record::{Keys, spare_capacity};
 use crate::real::peers::refusals::Refusals;
 use crate::real::peers::trust::Trust;
+use crate::real::tls::mutual::is_about_a_certificate;
 use crate::real::tls::transport::Transport;
 
 /// The size limit for one peer's queue, as a multiple of the maximum frame length. Once the limit is reached, further
@@ -46,6 +50,9 @@ const NO_GREETING: &str = "the port is open but does not answer: check that it i
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The least patience. TCP needs this long for two retransmissions.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
+
+/// How long a peer must be unresponsive, and its connection open, before the link reconnects.
+const STALL: Duration = Duration::from_secs(5);
 
 /// The number of consecutive connection failures after which a warning is logged.
 const FAILURES: usize = 4;
@@ -67,6 +74,8 @@ pub struct Links {
     links: BTreeMap<Address, Link>,
     /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
+    /// When the link to each peer was last checked for a stall, and the peers that did not reply then.
+    unresponsive: (Instant, BTreeSet<NodeId>),
     pub refusals: Refusals,
 }
 
@@ -95,6 +104,8 @@ struct Queue {
     filled: Notify,
     /// The signal that cuts short the backoff after a failed connection attempt.
     retry: Notify,
+    /// The signal that ends a connection which has been open for at least [`STALL`].
+    renew: Notify,
     /// Whether the address belongs to a known node, as opposed to being only a seed.
     has_node: AtomicBool,
 }
@@ -106,6 +117,11 @@ impl Queue {
 
     fn is_empty(&self) -> bool {
         self.frames().is_empty()
+    }
+
+    async fn stalls(&self) {
+        tokio::time::sleep(STALL).await;
+        self.renew.notified().await;
     }
 
     /// Waits until the queue is non-empty, then takes all its frames. `spare` becomes the queue's new buffer, so a link
@@ -138,6 +154,7 @@ impl Links {
             nodes,
             links,
             fresh: Vec::new(),
+            unresponsive: (Instant::now(), BTreeSet::new()),
             refusals: Refusals::default(),
         }
     }
@@ -178,6 +195,18 @@ impl Links {
         if let Some(link) = self.nodes.get(&node).and_then(|address| self.links.get(address)) {
             link.queue.retry.notify_one();
         }
+    }
+
+    /// Replaces the connection to each peer that has not replied for a while. Call this method often.
+    pub fn renew_stalled(&mut self, now: Instant, replies: impl Fn(NodeId) -> bool) {
+        if now < self.unresponsive.0 + STALL {
+            return;
+        }
+        let peers: BTreeSet<NodeId> = self.nodes.keys().copied().filter(|&node| !replies(node)).collect();
+        let links =
+            peers.intersection(&self.unresponsive.1).filter_map(|node| self.links.get(&self.nodes[node]));
+        links.for_each(|link| link.queue.renew.notify_waiters());
+        self.unresponsive = (now, peers);
     }
 
     /// Queues `message` and returns true, or drops it and returns false. Each call needs the current `sender`, because
@@ -264,6 +293,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                         report_loss(&address, &error, brief, &results);
                         check = names::CHECKS.0;
                     }
+                    () = queue.stalls() => info!("{address} does not reply; reconnecting"),
                     () = name.leaves(connected, &mut check, is_seed) => {
                         if !is_seed() {
                             info!("{address} no longer resolves to {connected}; reconnecting");
@@ -274,7 +304,8 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
             }
             Err(error) => {
                 let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
-                refusals += usize::from(is_refusal);
+                // An earlier build without a certificate closes the connection instead of refusing the handshake.
+                refusals += usize::from(is_refusal || error.kind() == io::ErrorKind::ConnectionAborted);
                 in_a_row += usize::from(is_refusal);
                 (failures, brief) = (if is_refusal { 0 } else { failures + 1 }, 0);
                 if is_refusal && in_a_row >= trust.proofs() {
@@ -286,15 +317,24 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                 // logged. Other failures cause a warning only if they persist, because a node that has just started may
                 // not be listening yet.
                 let is_lasting = !is_refusal && failures == FAILURES;
-                match is_lasting || is_refusal && in_a_row == trust.proofs().max(1) {
-                    true => warn!("cannot connect to {address}: {error}; will keep retrying"),
-                    false => debug!("cannot connect to {address}: {error}"),
-                }
+                let is_shut_out = is_refusal && in_a_row == trust.proofs().max(1);
+                report_failure(&address, &error, is_lasting || is_shut_out, is_refusal && in_a_row == 1);
                 let _early = tokio::time::timeout(pause, queue.retry.notified()).await;
                 pause = (pause * 2).min(timing.backoff_max);
                 queued_since = (!queue.is_empty()).then_some(began);
             }
         }
+    }
+}
+
+/// Logs a failed connection attempt. A secret can make up for a faulty certificate, but only until it is removed.
+fn report_failure(address: &str, error: &io::Error, is_lasting: bool, is_first_refusal: bool) {
+    if is_lasting {
+        warn!("cannot connect to {address}: {error}; will keep retrying");
+    } else if is_first_refusal && is_about_a_certificate(error) {
+        warn!("cannot connect to {address} with `[peer_tls]`: {error}; trying the secret instead");
+    } else {
+        debug!("cannot connect to {address}: {error}");
     }
 }
 
@@ -419,6 +459,24 @@ mod tests {
         links.flush();
         stream.read(&mut bytes).await.expect("the connection is open");
         assert_eq!(bytes, frame());
+    }
+
+    #[tokio::test]
+    async fn a_link_reconnects_if_its_peer_acknowledges_bytes_but_does_not_reply() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let address = listener.local_addr().expect("the listener has an address");
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        links.learn(NodeId(3), &Address(address.to_string().into()));
+        let to = Target::Node(NodeId(3));
+        let mut stalled = accepted(&listener, &mut links, &to).await;
+        answer(&mut stalled, &Secrets::default()).await.expect("the cluster has no secret");
+        tokio::time::sleep(STALL + BRIEF).await;
+        for (round, replies) in (0..).zip([false, true, false, false]) {
+            let early = tokio::time::timeout(BRIEF / 10, accepted(&listener, &mut links, &to)).await;
+            assert!(early.is_err(), "the link reconnected before round {round}");
+            links.renew_stalled(Instant::now() + STALL * round, |_| replies);
+        }
+        accepted(&listener, &mut links, &to).await;
     }
 
     /// Each lookup takes longer than a connection attempt may, and the name's first address refuses connections.

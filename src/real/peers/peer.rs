@@ -98,6 +98,11 @@ impl Serve for Peers {
         self.max
     }
 
+    /// An unfinished TLS handshake can hold 64 KiB.
+    fn strangers_max(&self) -> usize {
+        512
+    }
+
     async fn serve(self, stream: Stream, proof: Proof, mut stop: watch::Receiver<bool>) {
         let (from, mut pinned) = (stream.peer_addr().ok(), None);
         let serving = async {

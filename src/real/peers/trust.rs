@@ -9,7 +9,7 @@ use crate::real::host::socket::Stream;
 use crate::real::peers::greeting::{self, Refusal};
 use crate::real::peers::record::Keys;
 use crate::real::peers::secret::Secrets;
-use crate::real::tls::mutual::{Certificates, explained};
+use crate::real::tls::mutual::{Certificates, decline, explained};
 use crate::real::tls::transport::{Transport, begins_handshake};
 
 /// The credentials that a node accepts from its peers. By default, connections are neither authenticated nor encrypted.
@@ -60,7 +60,10 @@ impl Trust {
                 };
                 return Ok((transport, keys));
             }
-            (None, true) => return Err(Refusal::OneCertificate.into()),
+            (None, true) => {
+                let _best_effort = decline(stream).await;
+                return Err(Refusal::OneCertificate.into());
+            }
             (Some(_), false) if self.secrets.all().is_empty() => {
                 greeting::turn_away(&mut stream, Refusal::OneCertificate).await?
             }

@@ -7,8 +7,10 @@
 use std::boxed::Box;
 use std::format;
 use std::io::{self, ErrorKind};
+use std::string::ToString;
 use std::sync::Arc;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, ClientConfig, Error, ServerConfig};
@@ -77,8 +79,9 @@ impl Certificates {
         match connector.connect(self.name.clone(), stream).await {
             Ok(stream) => Ok(Transport::Tls(Box::new(stream.into()))),
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-                let text = "the other node did not answer the TLS handshake: set `[peer_tls]` on all nodes";
-                Err(io::Error::new(ErrorKind::PermissionDenied, text))
+                let text =
+                    "the TLS handshake was not answered: check that the node is running and has `[peer_tls]`";
+                Err(io::Error::new(ErrorKind::ConnectionAborted, text))
             }
             Err(error) => Err(explained(error)),
         }
@@ -96,6 +99,20 @@ impl Certificates {
         let is_peer = transport.certificate().is_some_and(|certificate| has_name(certificate, &self.name));
         Ok((transport, is_peer))
     }
+}
+
+/// Answers a TLS handshake on behalf of a node without a certificate. Silence would look like a proxy whose node is
+/// down.
+pub async fn decline(mut stream: Stream) -> io::Result<()> {
+    const ACCESS_DENIED: [u8; 7] = [21, 3, 3, 0, 2, 2, 49];
+    // Closing a connection with unread data resets it, which may discard the alert.
+    let _hello = stream.read(&mut [0; 4 << 10]).await?;
+    stream.write_all(&ACCESS_DENIED).await
+}
+
+/// Returns whether an [explained] error blames one node's certificate.
+pub fn is_about_a_certificate(error: &io::Error) -> bool {
+    error.to_string().contains("node's certificate")
 }
 
 /// Converts a TLS error into a message that says whose certificate is at fault and how to fix the problem. Other errors
@@ -120,6 +137,9 @@ pub fn explained(error: io::Error) -> io::Error {
                 _ => OTHER,
             };
             format!("the other node's certificate {problem} ({why})")
+        }
+        Error::AlertReceived(AlertDescription::AccessDenied) => {
+            "the other node has no certificate for peers: set `[peer_tls]` on all nodes".into()
         }
         Error::AlertReceived(alert) => {
             let problem = match alert {

@@ -258,10 +258,12 @@ impl Credentials {
         }
     }
 
-    /// Describes why the certificate is not currently valid, or returns `None` if it is.
+    /// Describes why the certificate or its issuer is not currently valid, or returns `None` if both are.
     pub fn outdated(&self) -> Option<String> {
-        let why = outdated(&self.certificate.certificates().ok()?[0], UnixTime::now())?;
-        Some(format!("the certificate in {} {why}", self.certificate.path.display()))
+        // Clients may not need the rest of the chain, which often contains an expired cross-signed root.
+        let (chain, path) = (self.certificate.certificates().ok()?, self.certificate.path.display());
+        let mut named = ["certificate", "intermediate certificate"].into_iter().zip(&chain);
+        named.find_map(|(name, it)| Some(format!("the {name} in {path} {}", outdated(it, UnixTime::now())?)))
     }
 
     /// Returns when the certificate or one of its intermediates expires, whichever is first, in seconds since 1970.

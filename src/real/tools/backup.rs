@@ -33,7 +33,7 @@ use crate::disk::{FileKind, FileName};
 use crate::node::cluster::notes::Notes;
 use crate::node::identity;
 use crate::node::open::OpenError;
-use crate::real::host::backup::Moment;
+use crate::real::host::backup::{Moment, NO_MEMBER};
 use crate::real::host::disk::{LOCK, RealDisk, create_private};
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder, write};
@@ -57,6 +57,10 @@ const MISMATCHES_MAX: usize = 3;
 /// How long to keep asking a node that is too busy to answer, and the pause between attempts.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
+const RENEW_LOG: &str = "check that the disk has free space, and stop the node with SIGTERM, which rewrites a damaged \
+                         log or manifest from memory; then start it and retry the backup";
+const KEEP_RUNNING: &str = "do not stop the node, because it could not start again: retry the backup in two hours, \
+                            when its scrubs have replaced the log and the manifest";
 pub const SALVAGED: &str = "this copy may contain damaged tables: `kvnode data verify` lists them";
 
 /// Copies the data directory of `node` to `target`, a new or empty directory, and verifies the copy. Returns the text
@@ -69,7 +73,9 @@ pub fn run(node: &Remote, target: &Path, salvages: bool, as_json: bool) -> io::R
     place.fill(|partial| copy_members(node, &before, partial, salvages))?;
     let omitted =
         before.first().map(|first| omitted_members(&first.folder, before.len())).transpose()?.flatten();
-    let warning = omitted.as_deref().or(before.iter().find_map(|moment| moment.warning.as_deref()));
+    let warnings = || before.iter().map(|moment| moment.warning.as_deref());
+    let has_member = warnings().any(|warning| warning != Some(NO_MEMBER));
+    let warning = omitted.as_deref().or(warnings().flatten().find(|&it| !has_member || it != NO_MEMBER));
     report(target, Made::Backup { warning }, salvages.then_some(SALVAGED), as_json)
 }
 
@@ -224,15 +230,28 @@ fn copy(node: &Remote, index: usize, partial: &Path, salvages: bool) -> io::Resu
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
         if mismatches == 0
-            && copy_changing(&moment, partial)?
+            && copy_changing(&moment, partial, &mut missed)?
             && copy_tables(&moment.folder, partial, salvages, &mut missed)?
         {
-            return Ok(());
+            return check_log(&moment, partial);
         }
     }
     let what = "the node replaces its tables faster than they can be copied: choose a directory on the same \
                 file system as the node's data, so that no copying is needed";
     Err(error(ErrorKind::TimedOut, partial, what))
+}
+
+/// Fails unless a recovery from the copy would find every write that was durable at `moment`.
+fn check_log(moment: &Moment, partial: &Path) -> io::Result<()> {
+    let found = look(partial, false)?;
+    let what = match (found.end, found.findings.first()) {
+        (Some(end), _) if Some(end.0) < moment.durable => "the end of the node's log is damaged".into(),
+        (None, Some(it)) => format!("{} is damaged at byte {}: {}", it.file, it.offset, it.what),
+        _ => return Ok(()),
+    };
+    // A build that does not send its position does not verify its log when it stops, either.
+    let advice = if moment.durable.is_some() { RENEW_LOG } else { KEEP_RUNNING };
+    Err(error(ErrorKind::InvalidData, &moment.folder, format!("{what}; {advice}")))
 }
 
 /// Returns whether the node's path leads to that node's data on this machine. Nodes often have the same path.
@@ -246,7 +265,7 @@ fn is_local(moment: &Moment) -> bool {
 }
 
 /// Copies all mutable files. Returns false if the node has deleted any of them in the meantime.
-fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
+fn copy_changing(moment: &Moment, partial: &Path, missed: &mut BTreeSet<FileName>) -> io::Result<bool> {
     // The names come from whatever listens on the port, so they must not lead out of the directories.
     let mut names = moment
         .growing
@@ -274,7 +293,10 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
         }
     }
     for (name, mut from, bytes) in opened {
-        if write(&mut from, &partial.join(name))? < bytes {
+        let is_short = write(&mut from, &partial.join(name))? < bytes;
+        // A log that the node was deleting is not listed again, so one that is short twice has been truncated.
+        let log = FileName::parse(name).filter(|file| file.kind == FileKind::Wal);
+        if is_short && log.is_none_or(|log| missed.insert(log)) {
             return Ok(false);
         }
     }

@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::real::tools::cluster::fields::list;
 use crate::real::tools::cluster::plan::plan;
 use crate::real::tools::cluster::status::{PENDING, status};
-use crate::real::tools::inquiry::ask;
+use crate::real::tools::inquiry::{ask, is_refusal};
 use crate::real::tools::remote::Remote;
 
 const STATUS: &str = "KV.CLUSTER STATUS";
@@ -26,6 +26,8 @@ const STATUS: &str = "KV.CLUSTER STATUS";
 const DECISION: Duration = Duration::from_secs(10);
 const OVERTAKEN: &str = "another change took effect first, so the requested change was withdrawn: check \
                          `kvnode cluster status`, and repeat the command if the change is still needed";
+const UNKNOWN: &str = "the node has stopped answering, but the change may still take effect: check \
+                       `kvnode cluster status` before you order another";
 
 /// A `kvnode cluster` subcommand.
 #[derive(Clone, Debug)]
@@ -49,20 +51,27 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
         let reply = runtime.block_on(ask(node, line))?;
         serde_json::from_str(&reply).map_err(io::Error::other)
     };
-    let reply = ask(&line)?;
-    if matches!(task, Task::Change(_)) {
-        let began = Instant::now();
-        let mut status = ask(STATUS)?;
-        while status["pending"] == true && began.elapsed() < DECISION {
-            thread::sleep(DECISION / 50);
-            status = ask(STATUS)?;
-        }
-        if status["pending"] == true || !is_carried_out(&reply, &status) {
-            let why = if status["pending"] == true { PENDING } else { OVERTAKEN };
-            return Err(io::Error::other(format!("{node}: {why}")));
+    let reply = if matches!(task, Task::Change(_)) { order(node, &line, ask)? } else { ask(&line)? };
+    Ok(if json { reply.to_string() } else { addressed(&render(task, &reply), node) })
+}
+
+/// Orders a change, waits until the members have agreed on it, and returns its plan.
+fn order(node: &Remote, line: &str, ask: impl Fn(&str) -> io::Result<Value>) -> io::Result<Value> {
+    let failed = |why| io::Error::other(format!("{node}: {why}"));
+    // A node that cannot be reached at all fails here, so any later silence leaves the outcome open.
+    ask(STATUS)?;
+    let plan = ask(line).map_err(|error| if is_refusal(&error) { error } else { failed(UNKNOWN) })?;
+    let began = Instant::now();
+    loop {
+        match ask(STATUS) {
+            Ok(status) if status["pending"] != true => {
+                return if is_carried_out(&plan, &status) { Ok(plan) } else { Err(failed(OVERTAKEN)) };
+            }
+            _ if began.elapsed() < DECISION => thread::sleep(DECISION / 50),
+            Ok(_) => return Err(failed(PENDING)),
+            Err(_) => return Err(failed(UNKNOWN)),
         }
     }
-    Ok(if json { reply.to_string() } else { addressed(&render(task, &reply), node) })
 }
 
 /// Returns whether the members and the number of replicas in `status` are those that `plan` has ordered.
@@ -75,10 +84,10 @@ pub fn is_carried_out(plan: &Value, status: &Value) -> bool {
         && (plan["replicas_wanted"].is_null() || plan["replicas_wanted"] == status["replicas"])
 }
 
-/// Adds `--node` to each suggested command, so that the operator can paste it.
+/// Adds `--node` and the TLS options to each suggested command, so that the operator can paste it.
 fn addressed(text: &str, node: &Remote) -> String {
     let lines = text.split('\n').map(|line| match line.starts_with("    kvnode cluster ") {
-        true => format!("{line} --node {node}"),
+        true => format!("{line} {}", node.options()),
         false => line.into(),
     });
     lines.collect::<Vec<_>>().join("\n")
@@ -93,5 +102,33 @@ pub fn render(task: &Task, reply: &Value) -> String {
         }
         Task::Plan(_) => plan(reply),
         Task::Change(_) => format!("{}\nRun `kvnode cluster status` to see progress.", plan(reply)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::cell::Cell;
+    use std::net::SocketAddr;
+
+    use serde_json::json;
+
+    use super::*;
+
+    /// Orders a change through a node that is silent for the request with the number `silent`.
+    fn order_with_silence(silent: u32) -> Result<Value, String> {
+        let asked = Cell::new(0);
+        let ask = |_: &str| match asked.replace(asked.get() + 1) == silent {
+            true => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")),
+            false => Ok(json!({})),
+        };
+        let node = Remote::from(SocketAddr::from(([127, 0, 0, 1], 1)));
+        order(&node, "KV.CLUSTER UPDATE", ask).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_an_unanswered_order_has_an_unknown_outcome() {
+        assert_eq!(order_with_silence(0), Err("timed out".into()));
+        assert_eq!(order_with_silence(1), Err(format!("127.0.0.1:1: {UNKNOWN}")));
+        assert_eq!(order_with_silence(2), Ok(json!({})));
     }
 }

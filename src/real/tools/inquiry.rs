@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// if the node rejects the command. Every error begins with the node's address.
 pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     exchange(node, line).await.map_err(|error| {
-        let advice = match error.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::Other => "",
+        let advice = match () {
+            _ if is_refusal(&error) => "",
             // rustls has no variant of its own for this error.
             _ if error.to_string().contains("CaUsedAsEndEntity") => {
                 "; the node presents a CA certificate: give it one with `basicConstraints=CA:FALSE`"
@@ -36,6 +36,14 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
         };
         io::Error::new(error.kind(), format!("{node}: {error}{advice}"))
     })
+}
+
+/// Returns whether `error` is the node's own reply.
+pub fn is_refusal(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::Other
+    )
 }
 
 async fn exchange(node: &Remote, line: &str) -> io::Result<String> {

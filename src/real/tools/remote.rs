@@ -2,9 +2,10 @@
 
 use std::boxed::Box;
 use std::fmt;
+use std::format;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +53,24 @@ impl Tls {
                 ));
             }
         };
-        Ok(Remote { address: address.to_string(), tls })
+        let paths = [("ca", &self.tls_ca), ("certificate", &self.tls_certificate), ("key", &self.tls_key)];
+        let option = |(name, path): (&str, &Option<PathBuf>)| {
+            Some(format!(" --tls-{name} {}", quoted(path.as_ref()?)))
+        };
+        Ok(Remote {
+            address: address.to_string(),
+            tls,
+            options: paths.into_iter().filter_map(option).collect(),
+        })
+    }
+}
+
+/// Returns `path` as one word for a shell.
+fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    match text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) {
+        true => text.into(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
     }
 }
 
@@ -60,12 +78,14 @@ impl Tls {
 pub struct Remote {
     address: String,
     tls: Option<Arc<ClientConfig>>,
+    /// The command-line options that produced `tls`, each preceded by a space.
+    options: String,
 }
 
 /// Creates a handle to a local node, which does not need TLS.
 impl From<SocketAddr> for Remote {
     fn from(address: SocketAddr) -> Remote {
-        Remote { address: address.to_string(), tls: None }
+        Remote { address: address.to_string(), tls: None, options: String::new() }
     }
 }
 
@@ -78,7 +98,13 @@ impl fmt::Display for Remote {
 impl Remote {
     /// Returns a handle to the node at `address`, with the same TLS settings.
     pub fn at(&self, address: &str) -> Remote {
-        Remote { address: address.to_string(), tls: self.tls.clone() }
+        Remote { address: address.to_string(), ..self.clone() }
+    }
+
+    /// Returns the options with which another command reaches this node. Without the TLS options, that command would
+    /// send the password unencrypted.
+    pub fn options(&self) -> String {
+        format!("--node {self}{}", self.options)
     }
 
     pub fn has_tls(&self) -> bool {

@@ -24,6 +24,7 @@ pub fn command(edit: &Edit) -> String {
         Edit::Reseed(salt) => format!("reseed {salt}"),
         Edit::Calm => "calm".into(),
         Edit::Epilogue => "epilogue".into(),
+        Edit::Extend(end) => format!("extend {}ns", end.0),
         Edit::Reboot(node) => format!("reboot n{}", node + 1),
         Edit::Faults { typed, .. } => format!("fault {typed}"),
     }
@@ -36,7 +37,9 @@ pub fn fingerprint(world: &World) -> String {
 /// Returns the commands that lead from the start of a run to the moment at `address`.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
-        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "epilogue" | "reboot" | "") => part.into(),
+        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "epilogue" | "extend" | "reboot" | "") => {
+            part.into()
+        }
         _ => format!("goto {part}"),
     })
 }

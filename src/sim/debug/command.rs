@@ -21,7 +21,7 @@ use crate::sim::world::fault::{Action, Fault};
 use crate::sim::world::{Change, World};
 
 /// The syntax and description of each command.
-pub const COMMANDS: [(&str, &str); 29] = [
+pub const COMMANDS: [(&str, &str); 30] = [
     ("next [COUNT]", "step forward one or more events"),
     ("next n3", "go to the next event on a node"),
     ("back [COUNT]", "step back one or more events"),
@@ -48,6 +48,7 @@ pub const COMMANDS: [(&str, &str); 29] = [
     ("reboot NODE", "cut power to a running node and restart it immediately"),
     ("calm", "stop the clients and end all faults, as in a healed copy"),
     ("epilogue", "at the end of the run, continue with its epilogue"),
+    ("extend 90s", "at the end of the run, let it continue until that time"),
     ("undo", "undo the last change and rewind to where it was made"),
     ("verdict", "show how the run ends with and without the changes"),
     ("help", "list the commands and conditions"),
@@ -131,6 +132,7 @@ impl Debugger {
             ["reboot", name] => self.change(Edit::Reboot(node(self.session.world(), name)?)),
             ["calm"] => self.change(Edit::Calm),
             ["epilogue"] => self.change(Edit::Epilogue),
+            ["extend", end] => self.change(Edit::Extend(Instant::ZERO + Duration::parse(end).ok_or(SPANS)?)),
             ["undo"] if self.session.undo() => Ok(self.place()),
             ["undo"] => Err("there is no change to undo".into()),
             ["verdict"] => Ok(self.verdict()),

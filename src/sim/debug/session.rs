@@ -42,6 +42,8 @@ pub enum Edit {
     Calm,
     /// Continues a run that has ended with its [`Epilogue`].
     Epilogue,
+    /// Lets a run that has ended continue until the given time, as the `cleanup` and `rest` checks do.
+    Extend(Instant),
     /// Makes a node lose power and restart.
     Reboot(usize),
     /// Injects the faults that the user specified in `typed`.
@@ -134,6 +136,9 @@ impl Session {
         let (world, plan) = (self.world(), self.world().scenario());
         let calm = Instant::ZERO + plan.duration;
         let Some(next) = world.next_at() else { return true };
+        if let Some(end) = self.extension() {
+            return next > end;
+        }
         if next > calm + plan.settle || world.events() >= plan.events_max {
             return true;
         }
@@ -144,6 +149,14 @@ impl Session {
         }
         let last = first + ASK_EVERY.saturating_mul((next.0 - first.0 - 1) / ASK_EVERY.0);
         last >= world.now() && has_recovered(world) && is_undamaged(&self.now)
+    }
+
+    /// Returns the end of the latest extension that has begun.
+    fn extension(&self) -> Option<Instant> {
+        self.edits.iter().rev().find_map(|(at, edit)| match edit {
+            Edit::Extend(end) if *at <= self.events() => Some(*end),
+            _ => None,
+        })
     }
 
     /// Processes the next event. Returns false if the run has ended.
@@ -261,7 +274,13 @@ impl Session {
         let is_calm = self.world().is_calm() || self.edits.iter().any(is_ordered);
         match *edit {
             _ if self.epilogue.is_some() => Some("an epilogue cannot be changed: go back to the run first"),
-            Edit::Epilogue if !self.is_over() => Some("the run has not ended: use `goto end` first"),
+            Edit::Epilogue | Edit::Extend(_) if !self.is_over() => {
+                Some("the run has not ended: use `goto end` first")
+            }
+            Edit::Extend(end) => {
+                (end <= self.world().now()).then_some("that time has passed: give a later one")
+            }
+            _ if self.extension().is_some() => Some("an extension cannot be changed: `undo` it first"),
             Edit::Epilogue if self.scenario.epilogue == 0 => {
                 Some("this run has no epilogue: set `run.epilogue` in its scenario")
             }
@@ -333,8 +352,8 @@ fn apply(world: &mut World, edit: &Edit) {
         Edit::Next(change) => world.change_next(*change),
         Edit::Reseed(salt) => world.reseed(*salt),
         Edit::Calm => world.calm_next(),
-        // A complete run performs its epilogue in a copy anyway.
-        Edit::Epilogue => {}
+        // A complete run performs its epilogue and its later checks in copies anyway.
+        Edit::Epilogue | Edit::Extend(_) => {}
         Edit::Reboot(node) => world.reboot_next(*node),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
@@ -348,6 +367,20 @@ mod tests {
     use crate::sim::world::event::Event;
 
     const SMALL: &str = include_str!("../../../tests/sim/small.toml");
+
+    #[test]
+    fn a_run_that_has_ended_can_be_extended() {
+        let mut session = Session::new(Arc::new(Scenario::read(SMALL, "small").expect("a scenario")), 1);
+        assert!(session.obstacle(&Edit::Extend(Instant(u64::MAX))).is_some());
+        session.go_to_end();
+        let (ended, later) = (session.events(), session.world().now() + Duration::from_secs(5));
+        assert_eq!(session.obstacle(&Edit::Extend(later)), None);
+        session.edit(Edit::Extend(later));
+        session.go_to(1);
+        session.go_to_end();
+        assert!(session.events() > ended && session.world().next_at() > Some(later));
+        assert!(session.undo() && session.is_over() && session.events() == ended);
+    }
 
     fn session() -> Session {
         Session::new(Arc::new(Scenario::read(SMALL, "small").expect("a scenario")), 42)

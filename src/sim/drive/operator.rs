@@ -180,9 +180,16 @@ fn edits(world: &World, by: usize, join: &[usize], leave: &[usize], n: Option<u8
     let placement = world.hosts()[by].node.as_ref().and_then(Core::placement);
     let listed: Vec<NodeId> =
         placement.into_iter().flat_map(|placement| placement.layout().nodes()).collect();
+    // A cluster with too few members takes a spare back at once, so an operator who insisted would never finish.
+    let is_short = placement.is_some_and(|it| listed.len() <= usize::from(it.layout().n));
+    let returns = |host: usize| {
+        is_short && world.have_faults_ended() && world.hosts()[host].config().join == Join::Spare
+    };
     let joiners =
         join.iter().map(|&node| world.hosts()[node].id()).filter(|node| listed.binary_search(node).is_err());
-    let leavers = listed.iter().filter(|&&node| host_of(node).is_some_and(|host| leave.contains(&host)));
+    let leavers = listed
+        .iter()
+        .filter(|&&node| host_of(node).is_some_and(|host| leave.contains(&host) && !returns(host)));
     let nodes = joiners.map(|node| (node, Order::Join)).chain(leavers.map(|&node| (node, Order::Leave)));
     Orders { nodes: nodes.collect(), n, ..Orders::default() }
 }

@@ -14,6 +14,7 @@
 //! guarantees.
 
 pub mod actors;
+pub mod cliques;
 pub mod context;
 pub mod converge;
 pub mod dense;
@@ -142,7 +143,8 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
     let sloppy = scenario.expect.sloppy_sequence.0.then(|| sequence::check_sloppy(history, n, timeout));
     let history = ghost.without_abandoned(history);
     let history = before_forgetting(&history, ghost);
-    checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
+    let cliques = cliques::of(scenario, ghost);
+    checks.push(recency::check_some("recency", cluster, &history, quorums, periods, &cliques, counts));
     checks.extend(results::check(&ghost.without_lost(&history), quorums, periods, counts));
     checks.extend(sequence);
     checks.extend(sloppy);

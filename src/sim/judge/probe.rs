@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::map::Map;
 use crate::base::site::Site;
 use crate::base::sorted::{SortedMap, SortedSet};
+use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
@@ -23,6 +24,7 @@ use crate::sim::world::World;
 
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
+    pub at: Instant,
     /// The number of hints stored by each running node.
     pub hints: SortedMap<NodeId, u64>,
     /// For each running node with hints on its disk, the key of one of those hints.
@@ -121,6 +123,7 @@ impl Probe {
 pub fn probe(world: &World) -> Probe {
     let members = world.hosts().iter().enumerate().filter(|(node, _)| is_expected(world, *node));
     let mut probe = Probe {
+        at: world.now(),
         members: members
             .map(|(_, host)| (host.id(), (host.site().clone(), host.config().capacity)))
             .collect(),

@@ -178,7 +178,8 @@ impl Moment {
                 (format!("{} in the epilogue", exact(at)), format!("'end; epilogue; {}ns'", at.0))
             }
             Some(at) if at > end => {
-                (format!("{} in a copy that continued after {}", exact(at), story::exact(end)), "end".into())
+                let told = format!("{} in a copy that continued after {}", exact(at), story::exact(end));
+                (told, format!("'end; extend {}ns; end'", at.0))
             }
             Some(at) => (exact(at), format!("{}ns", at.0)),
             None => (format!("{}, the end of the run", exact(end)), "end".into()),

@@ -266,7 +266,7 @@ impl Operation {
     pub fn leaves_key(&self) -> Option<bool> {
         match self.kind {
             Kind::Delete => Some(false),
-            Kind::Get | Kind::Srem | Kind::Hdel | Kind::Expire => None,
+            Kind::Get | Kind::Srem | Kind::Hdel | Kind::Expire | Kind::KeepTtl => None,
             _ => self.lifetime.is_none().then_some(true),
         }
     }

@@ -15,6 +15,7 @@ use crate::storage::job::Job;
 use crate::storage::job::progress::{JobError, JobResult};
 use crate::storage::levels::ManifestEdit;
 use crate::storage::manifest::{self, Current};
+use crate::storage::recovery;
 use crate::storage::table::TableMeta;
 
 /// The number of log bytes that [`Engine::shorten_log`] may leave for recovery to replay.
@@ -32,16 +33,26 @@ impl Engine {
         self.log_age >= LOG_AGE_MAX
     }
 
-    /// Returns whether another program has deleted the log. If so, the engine flushes the memtable as soon as it can,
-    /// rewrites the manifest and scrubs all tables, because these may be gone too.
+    /// Returns whether another program has deleted the log or the manifest. If so, the engine replaces both as soon as
+    /// it can, and scrubs all tables, because these may be gone too.
     pub fn check_log(&mut self, disk: &mut dyn Disk) -> bool {
-        let is_deleted = disk.has_lost(self.wal.active());
+        let is_deleted = disk.has_lost(self.wal.active()) || disk.has_lost(self.manifest.file());
         if is_deleted {
-            self.log_age = LOG_AGE_MAX;
-            self.manifest_scrub = ManifestScrub::Damaged;
+            self.distrust_log();
             self.scrub_all();
         }
         is_deleted
+    }
+
+    /// Makes the engine flush the memtable and rewrite the manifest, both from memory.
+    fn distrust_log(&mut self) {
+        self.log_age = LOG_AGE_MAX;
+        self.manifest_scrub = ManifestScrub::Damaged;
+    }
+
+    /// Returns whether a recovery would find all durable writes.
+    fn is_recoverable(&self, disk: &mut dyn Disk) -> bool {
+        matches!(recovery::examine(disk), Ok(Some(found)) if found.end >= self.durable())
     }
 
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
@@ -165,14 +176,19 @@ impl Engine {
         }
     }
 
-    /// Prepares for [`Engine::close`]: if the logs are long or due for replacement, flushes the memtables so that the
-    /// store can be reopened quickly. Blocks until the flushes are durable, but gives up if the disk is full. Returns
-    /// whether it attempted a flush.
+    /// Prepares for [`Engine::close`]: if the logs are long, due for replacement or damaged, flushes the memtables so
+    /// that the store can be reopened quickly. Blocks until the flushes are durable, but gives up if the disk is full.
+    /// Returns whether it attempted a flush.
     pub fn shorten_log(&mut self, disk: &mut dyn Disk) -> Result<bool, Poisoned> {
         let bytes = self.wal.len() + self.frozen.as_ref().map_or(0, |frozen| frozen.log_len);
-        if bytes <= REPLAY_BYTES && !self.is_log_old() || !matches!(self.status, EngineStatus::Open) {
+        if !matches!(self.status, EngineStatus::Open) {
             return Ok(false);
         }
+        if bytes <= REPLAY_BYTES && !self.is_log_old() && self.is_recoverable(disk) {
+            return Ok(false);
+        }
+        // Rewriting the manifest costs less than verifying it together with a long log.
+        self.distrust_log();
         // The engine cannot wait for the driver's results, so it redoes any unfinished work itself. A repeated flush
         // uses a new file number.
         for request in [self.log_sync, self.manifest_sync.map(|(request, _)| request)].into_iter().flatten() {

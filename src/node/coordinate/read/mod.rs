@@ -46,7 +46,7 @@ use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
 use crate::node::coordinate::seats::{
-    Inquiry, Reach, dead_first, further_stand_in, may_ask_all, most_hinted,
+    Inquiry, dead_first, further_stand_in, may_ask_all, most_hinted, vicinity,
 };
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
@@ -60,7 +60,7 @@ use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Level;
 use crate::quorum::write::Ack;
 use crate::ring::placement::Placement;
-use crate::ring::preference;
+use crate::ring::preference::{self, Vicinity};
 use crate::ring::token::slot_of;
 
 /// The reads that this node coordinates.
@@ -216,7 +216,7 @@ impl Reads {
             Held::Refused => {
                 ctx.fact(Fact::FetchRefused);
                 if let Some(placement) = ctx.placement.filter(|_| read.tally.trusts(node) && !read.replied) {
-                    let inquiry = Inquiry { reach: Reach::of_read(read.consistency.r), doubted: None };
+                    let inquiry = Inquiry::of_read(read.consistency.r, &read.zone);
                     ask_keepers(&mut read.tally, op, &read.key, inquiry, placement, ctx);
                 }
                 read.tally.late(node);
@@ -295,7 +295,7 @@ impl Reads {
             && read.tally.needs_skipped_hints()
             && may_ask_all(absent.iter().copied().filter(|&node| read.tally.trusts(node)), ctx)
         {
-            let inquiry = Inquiry { reach: Reach::of_read(read.consistency.r), doubted: None };
+            let inquiry = Inquiry::of_read(read.consistency.r, &read.zone);
             ask_keepers(&mut read.tally, op, &read.key, inquiry, placement, ctx);
         }
         if read.consistency.sloppy {
@@ -486,16 +486,16 @@ fn start_tally(
     let absent = replicas.filter(|&node| !if sloppy { ctx.responds(node) } else { ctx.usable(node) });
     let absent: PerReplica<NodeId> = absent.collect();
     if sloppy {
-        let (reach, doubted) =
-            (Reach::of_read(consistency.r), most_hinted(placement, slot, consistency.r, ctx));
-        ask_keepers(tally, op, key, Inquiry { reach, doubted }, placement, ctx);
+        let doubted = most_hinted(placement, slot, consistency.r, ctx);
+        let inquiry = Inquiry { doubted, ..Inquiry::of_read(consistency.r, route.zone) };
+        ask_keepers(tally, op, key, inquiry, placement, ctx);
         note_doubts(tally, route, ctx);
         let keeps = |node| absent.iter().any(|&target| ctx.view.keepers().keeps(node, target));
         let promoted =
             placement.replicas(slot).iter().filter(|&&node| keeps(node) && placement.gains(node, slot));
         promoted.for_each(|&node| tally.promote(node));
         absent.iter().for_each(|&node| tally.silent(node));
-        stand_in_for_vacant(tally, op, key, placement, ctx);
+        stand_in_for_vacant(tally, op, key, inquiry.vicinity, placement, ctx);
     }
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
 }
@@ -537,7 +537,8 @@ fn note_doubts(tally: &mut ReadTally, &Route { placement, slot, .. }: &Route, ct
 /// quorum.
 fn ask_stand_ins(read: &mut Read, op: OpId, ctx: &mut Context) {
     if let Some(placement) = ctx.placement.filter(|_| read.consistency.sloppy) {
-        stand_in_for_vacant(&mut read.tally, op, &read.key, placement, ctx);
+        let vicinity = vicinity(read.consistency.r, &read.zone);
+        stand_in_for_vacant(&mut read.tally, op, &read.key, vicinity, placement, ctx);
     }
 }
 
@@ -545,13 +546,15 @@ fn stand_in_for_vacant(
     tally: &mut ReadTally,
     op: OpId,
     key: &Bytes,
+    vicinity: Vicinity,
     placement: &Placement,
     ctx: &mut Context,
 ) {
     for replica in dead_first(tally.vacant(), |node| tally.seat_counts(node), ctx) {
+        let vicinity = vicinity.of_seat(placement, replica);
         // If the layout has changed, the next node clockwise may already have received this read as a replica. Such a
         // node cannot also be a stand-in.
-        let Some(node) = further_stand_in(placement, slot_of(key), tally.seated(), ctx) else {
+        let Some(node) = further_stand_in(placement, slot_of(key), vicinity, tally.seated(), ctx) else {
             return;
         };
         let is_asked = tally.asks_keeper(node);

@@ -22,7 +22,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::seats::{Inquiry, Reach, is_worth_waiting_for};
+use crate::node::coordinate::seats::{Inquiry, Reach, is_worth_waiting_for, vicinity};
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
@@ -32,6 +32,7 @@ use crate::node::request::{Command, Expiry, Rejection, Request};
 use crate::quorum::need::{Demand, Knob, Mask, Replicas, Shortfall, shortfall};
 use crate::quorum::tally::Level;
 use crate::ring::layout::LayoutId;
+use crate::ring::preference::Vicinity;
 use crate::ring::token::slot_of;
 
 /// A parked edit is overdue after its timeout divided by this number, because the writes ahead of it may be stuck.
@@ -142,7 +143,7 @@ fn has_usable_peer(route: &Route, ctx: &Context) -> bool {
 /// Returns whether another replica responds or, if no other replica is usable, a node that keeps hints does. Replicas
 /// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
 fn can_ask(route: &Route, ctx: &Context) -> bool {
-    let inquiry = Inquiry { reach: Reach::Responsive, doubted: None };
+    let inquiry = Inquiry { reach: Reach::Responsive, vicinity: Vicinity::ANYWHERE, doubted: None };
     route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.responds(node))
         || !has_usable_peer(route, ctx) && !inquiry.keepers(route.placement, route.slot, ctx).is_empty()
 }
@@ -314,7 +315,7 @@ impl Questions {
             Some(_) if request.command.needs_latest() => Reach::Patient,
             Some(_) => Reach::Prompt,
         };
-        let inquiry = Inquiry { reach, doubted: None };
+        let inquiry = Inquiry { reach, vicinity: vicinity(consistency.w, route.zone), doubted: None };
         let mut waits_for =
             if is_strict { Vec::new() } else { inquiry.keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);

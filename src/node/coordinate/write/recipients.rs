@@ -15,7 +15,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::seats::{
     Inquiry, Reach, StandIns, dead_first, further_stand_in, has_news, is_worth_waiting_for, may_ask_all,
-    most_hinted, stand_ins,
+    most_hinted, stand_ins, vicinity,
 };
 use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
@@ -43,7 +43,7 @@ pub fn spread(op: OpId, write: &mut WriteOp, budget: &mut HintBudget, ctx: &mut 
     if let Some(at) = absent.iter().position(is_needless) {
         write.tally.excuse(absent.remove(at));
     }
-    let mut standing = stand_ins(placement, slot, absent, ctx);
+    let mut standing = stand_ins(placement, slot, vicinity(write.consistency.w, &write.zone), absent, ctx);
     // This node may have started the write as a stand-in and since become a replica, in which case it stores the
     // write like any other replica.
     let is_replica = placement.owns(me, slot);
@@ -95,7 +95,8 @@ fn keepers(write: &WriteOp, placement: &Placement, ctx: &Context) -> Vec<NodeId>
     let must_ask = |node| !write.tally.stands_in(node) || has_news(node, placement, write.slot, ctx);
     // A put hides older data in most cases, so it is not worth a delay for every key of a replica that has hints.
     let reach = if write.is_plain_delete() { Reach::Patient } else { Reach::Prompt };
-    let inquiry = Inquiry { reach, doubted: write.doubted };
+    let inquiry =
+        Inquiry { reach, vicinity: vicinity(write.consistency.w, &write.zone), doubted: write.doubted };
     inquiry.keepers_where(|node| node != ctx.me() && must_ask(node), placement, write.slot, ctx)
 }
 
@@ -166,17 +167,18 @@ pub fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Con
     if !write.tally.vacant().any(|vacant| vacant == target) {
         return;
     }
+    let vicinity = vicinity(write.consistency.w, &write.zone).of_seat(placement, target);
     // A coordinator that is no replica comes first. Without a hint of its own, it needs a majority of the replicas.
     let is_guest = |node| node == ctx.me() && write.source == Source::Hints;
-    let guest = next_stand_in(placement, write.slot, is_guest, write.tally.seated());
+    let guest = next_stand_in(placement, write.slot, vicinity, is_guest, write.tally.seated());
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
-    let next = guest.or_else(|| further_stand_in(placement, write.slot, write.tally.seated(), ctx));
+    let next = guest.or_else(|| further_stand_in(placement, write.slot, vicinity, write.tally.seated(), ctx));
     let mut seated = fill_seat(target, next, |node| ctx.may_respond(node), &mut write.tally);
     if seated.is_none() && write.tally.is_hopeless() {
         // The write has nothing to lose, and a healthy node seems silent while a write that was forwarded to it waits.
         let is_up = |node| ctx.usable(node) && !ctx.is_stopping(node);
-        let next = next_stand_in(placement, write.slot, is_up, write.tally.seated());
+        let next = next_stand_in(placement, write.slot, vicinity, is_up, write.tally.seated());
         seated = fill_seat(target, next, is_up, &mut write.tally);
     }
     if let Some((node, fact)) = seated {

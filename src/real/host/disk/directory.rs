@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::vec::Vec;
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatVfs, fstatvfs, openat, renameat, statat, unlinkat};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatVfs, fstat, fstatvfs, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
 use crate::disk::FileName;
@@ -64,6 +64,12 @@ impl Directory {
     /// Returns whether a file is known not to exist.
     pub fn lacks(&self, name: &str) -> bool {
         matches!(statat(&self.handle, name, AtFlags::empty()), Err(Errno::NOENT))
+    }
+
+    /// Returns whether `name` is known to lead to a file other than `open`.
+    pub fn has_replaced(&self, name: &str, open: &File) -> bool {
+        let both = statat(&self.handle, name, AtFlags::empty()).and_then(|named| Ok((named, fstat(open)?)));
+        both.is_ok_and(|(named, open)| named.st_ino != open.st_ino)
     }
 
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {

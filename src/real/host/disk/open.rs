@@ -94,6 +94,10 @@ impl OpenFile {
         })
     }
 
+    pub fn handle(&self) -> &File {
+        &self.file
+    }
+
     pub fn len(&self) -> u64 {
         lock(&self.state).len
     }

@@ -93,8 +93,8 @@ pub fn damage(reply: &Value) -> String {
     let own = reply["damaged_tables"].as_u64().filter(|&tables| tables > 0).map(|tables| {
         format!(
             "WARNING: damaged tables on this node: {tables}. Check its disk and log. The repair needs every other \
-             replica to be up.\nIf this node has the only copy, restore a backup; a layout change waits up to an hour \
-             for that copy, and then abandons it.\n"
+             replica to be up.\nIf this node has the only copy, restore a backup, or give up the damaged keys with \
+             `storage.abandon_damage`.\nA layout change waits up to an hour for that copy, and then abandons it.\n"
         )
     });
     own.into_iter().chain(others).collect()

@@ -27,6 +27,13 @@ pub fn status(reply: &Value) -> String {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
                 peer addresses\nof other nodes, that all nodes have the same `cluster` and `secret`, that they can \
                 reach this node's\n`advertise` address, and that one node comes first in its own `seeds`.\n";
+        if let founders @ 2.. = number("founders") {
+            let _infallible = writeln!(
+                out,
+                "With `founders = {founders}`, a new cluster also waits until {founders} machines are up; \
+                 spares do not count."
+            );
+        }
         return out;
     }
     let (now, n) = (number("replicas_now"), number("replicas"));

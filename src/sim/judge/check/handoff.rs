@@ -46,7 +46,15 @@ fn check_calm(
         let is_whole = !operation.is_write() || !ghost.has_harmed_by(end);
         is_heard && is_whole && !ghost.excuses(operation) && troubles.iter().all(is_calm)
     };
-    recency::check_some("handoff", cluster, history, Quorums::Seats { n, within }, ghost.steady.all(), counts)
+    recency::check_some(
+        "handoff",
+        cluster,
+        history,
+        Quorums::Seats { n, within },
+        ghost.steady.all(),
+        &[],
+        counts,
+    )
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::sim::judge::probe::Probe;
 use crate::sim::world::operation::{Class, Operation};
 
 /// If an acknowledged put began after all other writes to its key had been acknowledged, checks that the nodes still
-/// hold its value. Skips the put if the value expires or if a fault damaged a disk afterwards.
+/// hold its value. Skips the put if a value may have expired or if a fault damaged a disk afterwards.
 pub fn check(history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
     let (mut findings, mut count) = (Findings::default(), 0);
     for (key, operations) in by_key(history) {
@@ -22,7 +22,7 @@ pub fn check(history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
         let is_over = |write: &&Operation| {
             let is_earlier = write.end.is_some_and(|end| end < last.start);
             write.class() == Class::Ok
-                && write.lifetime.is_none()
+                && write.lifetime.is_none_or(|lifetime| lifetime.sure_until_ns > probe.at.0)
                 && (is_earlier || std::ptr::eq(*write, *last))
         };
         let is_due = !last.is_strong && !ghost.has_harmed_since(last.start) && writes.clone().all(is_over);
@@ -39,8 +39,9 @@ pub fn check(history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::time::{Duration, Instant};
     use crate::sim::judge::check::sample::Sample;
-    use crate::sim::world::operation::Kind;
+    use crate::sim::world::operation::{Kind, Lifetime};
 
     #[test]
     fn the_last_put_must_survive() {
@@ -51,5 +52,8 @@ mod tests {
         assert!(check(&sample.history, &sample.probe(), &Ghost::default()).ok);
         sample.held = before;
         assert!(!check(&sample.history, &sample.probe(), &Ghost::default()).ok);
+        sample.history[1].lifetime = Some(Lifetime::new(Instant(100), Duration::ZERO));
+        let passes = |at| check(&sample.history, &Probe { at, ..sample.probe() }, &Ghost::default()).ok;
+        assert_eq!([Instant(99), Instant(100)].map(passes), [false, true], "only an expiry excuses the loss");
     }
 }

@@ -7,20 +7,26 @@ use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::sorted::{SortedMap, SortedSet};
+use crate::base::sorted::SortedMap;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Kind, Operation};
 
-/// Checks the reads of keys that only puts and deletes have changed; [`sequence`](super::sequence) covers the other
-/// keys. Returns `None` if the history contains no expiring values.
+/// Checks each key for as long as only puts and deletes have changed it; [`sequence`](super::sequence) covers the other
+/// reads. Returns `None` if the history contains no expiring values.
 pub fn check(history: &[Operation]) -> Option<Check> {
     history.iter().find(|operation| operation.lifetime.is_some())?;
-    let changed: SortedSet<&Bytes> =
-        history.iter().filter(|one| one.kind.is_relative()).map(|one| &one.key).collect();
-    let history: &[&Operation] =
-        &history.iter().filter(|one| !changed.contains(&one.key)).collect::<Vec<_>>();
+    let mut changed = SortedMap::new();
+    for edit in history.iter().filter(|one| one.kind.is_relative() && one.class() != Class::Rejected) {
+        let first = changed.entry(&edit.key).or_insert(edit.start);
+        *first = edit.start.min(*first);
+    }
+    let is_early = |one: &&Operation| {
+        let at = if one.is_write() { one.start.0 } else { end(one) };
+        changed.get(&one.key).is_none_or(|first| at < first.0)
+    };
+    let history: &[&Operation] = &history.iter().filter(is_early).collect::<Vec<_>>();
     let puts = history.iter().filter_map(|put| Some((put.put()?, (put, put.lifetime?))));
     let puts: SortedMap<&Bytes, _> = puts.collect();
     let (mut findings, mut returned) = (Findings::default(), 0);

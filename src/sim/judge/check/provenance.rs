@@ -67,7 +67,9 @@ fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
 
 /// Returns the keys that were edited. The [`types`](super::types) check verifies their values.
 fn edited(history: &[Operation]) -> SortedSet<&Bytes> {
-    history.iter().filter(|operation| operation.edits_value()).map(|operation| &operation.key).collect()
+    let edits =
+        history.iter().filter(|operation| operation.edits_value() && operation.class() != Class::Rejected);
+    edits.map(|edit| &edit.key).collect()
 }
 
 /// Returns a finding if `value`, found under `key` at time `end`, has invalid provenance. `put` is the operation that

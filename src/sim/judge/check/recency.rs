@@ -23,6 +23,7 @@ use crate::base::id::ClusterId;
 use crate::base::sorted::OrderBy;
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
+use crate::sim::judge::check::cliques::Clique;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::{Answers, by_key};
 use crate::sim::judge::steady::{Period, period_of};
@@ -98,6 +99,8 @@ struct Rule<'a> {
     quorums: Quorums,
     /// The periods to which the rule is restricted, or `None` if it applies to the whole run.
     periods: Option<&'a [Period]>,
+    /// The operations to which the rule is restricted, if any.
+    clique: Option<&'a Clique<'a>>,
 }
 
 impl Rule<'_> {
@@ -110,17 +113,22 @@ impl Rule<'_> {
                 Quorums::Seats { within, .. } => Quorums::Seats { n: period.n, within },
                 _ => Quorums::Of { n: period.n },
             };
-            Rule { quorums, periods: Some(core::slice::from_ref(period)) }
+            Rule { quorums, periods: Some(core::slice::from_ref(period)), clique: None }
         });
         let has_majorities = matches!(quorums, Quorums::Of { .. }) && periods.len() > 1;
-        let majorities = has_majorities.then_some(Rule { quorums: Quorums::Overlap, periods: Some(periods) });
-        exact.chain(majorities).chain([Rule { quorums, periods: None }]).collect()
+        let majorities = has_majorities.then_some(Rule {
+            quorums: Quorums::Overlap,
+            periods: Some(periods),
+            clique: None,
+        });
+        exact.chain(majorities).chain([Rule { quorums, periods: None, clique: None }]).collect()
     }
 
     /// Returns an operation's replica count under this rule. `count` is [`Quorums::of`] or [`Quorums::known_to`].
     fn count(&self, operation: &Operation, count: fn(Quorums, &Operation) -> u8) -> u8 {
         match (self.periods.map(|periods| period_of(periods, operation)), self.quorums) {
             (Some(None), _) => 0,
+            _ if self.clique.is_some_and(|has| !has(operation)) => 0,
             (Some(Some(&Period { n, .. })), Quorums::Overlap) => {
                 // A sole replica may be removed while it is down, in which case its data is abandoned.
                 u8::from(n > 1 && 2 * count(Quorums::Of { n }, operation) > n)
@@ -149,7 +157,7 @@ pub fn is_on_majority(quorums: Quorums, periods: &[Period]) -> impl Fn(&Operatio
 
 /// Checks the recency of all reads and plain writes.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
-    check_some("recency", cluster, history, quorums, &[], |_| true)
+    check_some("recency", cluster, history, quorums, &[], &[], |_| true)
 }
 
 /// Checks the reads and plain writes for which `counts` returns true, and reports the result under `name`.
@@ -159,10 +167,16 @@ pub fn check_some(
     history: &[Operation],
     quorums: Quorums,
     periods: &[Period],
+    cliques: &[Clique],
     counts: impl Fn(&Operation) -> bool,
 ) -> Check {
     let mut findings = Findings::default();
-    let (rules, mut reads) = (Rule::all(quorums, periods), 0);
+    let (mut rules, mut reads) = (Rule::all(quorums, periods), 0);
+    rules.extend(cliques.iter().map(|it| Rule {
+        quorums: Quorums::Overlap,
+        periods: None,
+        clique: Some(it),
+    }));
     for operations in by_key(history).into_values() {
         let answers = Answers::of(cluster, &operations);
         let mut knowing: Vec<(&Operation, &Clock)> = answers
@@ -298,7 +312,7 @@ mod tests {
     fn a_stale_read_is_detected_within_a_steady_period_or_if_both_quorums_are_majorities() {
         let history = stale().history;
         let passes = |periods: &[Period]| {
-            check_some("recency", CLUSTER, &history, Quorums::Of { n: 6 }, periods, |_| true).ok
+            check_some("recency", CLUSTER, &history, Quorums::Of { n: 6 }, periods, &[], |_| true).ok
         };
         let period = |from, to, n| Period { from, to, n };
         let (begin, read) = (Instant::ZERO, history[2].start);

@@ -106,6 +106,7 @@ impl Sample {
         let held = REPLICAS.map(|node| (node, Ok(self.held.clone()))).to_vec();
         let key = Key { replicas: [REPLICAS.to_vec()].into(), held, hinted: vec![], floor: 0 };
         Probe {
+            at: Instant::ZERO,
             was_short: false,
             has_unconfirmed_expiry: false,
             members: [].into(),

@@ -31,7 +31,6 @@ use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
-use crate::causal::dot::Dot;
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::PartContent;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -84,13 +83,9 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<
             key.judge(cluster, &shown, found);
         } else {
             let view = held.holds_parts().and_then(|holds| held.view(holds));
-            Elements::of(key).judge(
-                cluster,
-                key,
-                &view.as_ref().map(operation::shown).unwrap_or_default(),
-                &shown,
-                found,
-            );
+            let values = view.as_ref().map(operation::shown).filter(|values| !values.is_empty());
+            let strings = || held.versions().iter().filter_map(|version| version.value.clone()).collect();
+            Elements::of(key).judge(cluster, key, &values.unwrap_or_else(strings), &shown, found);
         }
     }
     let looked_at = format!("{} edited keys held at the end, each with every edit counted once", keys.len());
@@ -105,7 +100,8 @@ pub(super) fn keys(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
 }
 
 fn edited(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
-    let edits = history.iter().filter(|operation| operation.edits_value());
+    let keeps_lifetime = |operation: &Operation| operation.kind == Kind::KeepTtl && !operation.is_strong;
+    let edits = history.iter().filter(|operation| operation.edits_value() || keeps_lifetime(operation));
     let edited: SortedSet<&Bytes> = edits.map(|edit| &edit.key).collect();
     let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
     keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect()
@@ -144,13 +140,16 @@ impl Edits<'_> {
         }
     }
 
-    /// Checks a sum. `known` returns whether it reflects an edit. A delete may have removed any increment.
+    /// Checks a sum. `known` returns whether it reflects an edit. A delete may have removed any increment that began
+    /// before the delete had ended.
     pub fn judge_sum(&self, sum: i64, known: impl Fn(&Edit) -> Known, found: &mut dyn FnMut(Finding)) {
-        let at_most_maybe = |step: &Edit| if known(step) == Known::No { Known::No } else { Known::Maybe };
-        match self.of_kind(Kind::Delete).any(|delete| known(delete) != Known::No) {
-            true => self.judge_steps(sum, at_most_maybe, 0, found),
-            false => self.judge_steps(sum, known, MAYBE_MAX, found),
-        }
+        let deletes = self.of_kind(Kind::Delete).filter(|delete| known(delete) != Known::No);
+        let ended = deletes.map(Edit::ended).max();
+        let left = |step: &Edit| match known(step) {
+            Known::Yes if ended >= Some(step.start) => Known::Maybe,
+            known => known,
+        };
+        self.judge_steps(sum, left, if ended.is_some() { MAYBE_DELETED_MAX } else { MAYBE_MAX }, found);
     }
 
     /// Checks a sum exactly if at most `tried_max` increments are uncertain, and otherwise checks its bounds.
@@ -211,10 +210,14 @@ impl Edits<'_> {
 }
 
 impl Edit<'_> {
-    /// Returns whether this edit removed a member and is covered by `clock`.
+    /// Returns whether this edit removed each member or field that it names, and is covered by `clock`.
     fn took_out(&self, clock: &Clock) -> bool {
-        let removed = |(dot, _, removed): (Dot, &Operation, i64)| removed > 0 && clock.covers(dot);
-        self.kind == Kind::Srem && self.acknowledged.is_some_and(removed)
+        let named = match (self.kind, self.value) {
+            (Kind::Srem, _) => 1,
+            (Kind::Hdel, Some(operand)) => operation::fields(operand).count() as i64,
+            _ => return false,
+        };
+        self.acknowledged.is_some_and(|(dot, _, removed)| removed >= named && clock.covers(dot))
     }
 }
 

@@ -126,7 +126,7 @@ impl<'a> Writes<'a> {
     /// Returns whether the key has been written and holds only plain values. The [`types`](super::types) check covers
     /// the keys that have been edited.
     pub fn is_plain(&self) -> bool {
-        let is_edited = self.operations.iter().any(|operation| operation.kind.is_relative());
+        let is_edited = self.writes.iter().any(|write| write.operation.kind.is_relative());
         !is_edited && self.operations.iter().any(|operation| operation.is_write())
     }
 

@@ -13,6 +13,7 @@ use crate::node::coordinate::answer::Asker;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::request::{Command, Outcome};
+use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -29,17 +30,23 @@ const EXPIRY_WAITS: Duration = Duration::from_secs(1_800);
 pub fn asks_keepers(it: &Transcript, round: &RoundTrip, node: &Subject) -> Option<Finding> {
     let (core, key) = (node.node, &it.key);
     // A node that notices its own pause drops its suspicions, but only after it has handled the request.
-    if !core.knows_keepers()
-        || !it.consistency(node)?.sloppy
-        || it.has_moved
-        || node.has_reported(Fact::PauseNoticed)
-    {
+    let consistency = it.consistency(node)?;
+    if !core.knows_keepers() || !consistency.sloppy || it.has_moved || node.has_reported(Fact::PauseNoticed) {
         return None;
     }
+    // A local quorum may do without keepers outside the client's zone. A forwarded request may come from any zone.
+    let level = if matches!(it.command()?, Command::Get { .. }) { consistency.r } else { consistency.w };
+    let zone = |id| Some(&core.placement()?.member(id)?.site.zone);
+    let is_own = !matches!(it.asker, Some(Asker::Peer { .. }));
+    let is_near = |other| {
+        level != Level::LocalQuorum || is_own && zone(other) == Some(&node.machine().config().site.zone)
+    };
     let replicas = core.replicas(key);
     // The stand-in for an absent replica receives a write only after the first sync.
     let targets = || replicas.iter().filter(|&&it| round.written.is_none() || core.relies_on(it));
-    let keeps = |&other: &NodeId| core.is_usable(other) && targets().any(|&it| core.expects_hints(other, it));
+    let keeps = |&other: &NodeId| {
+        is_near(other) && core.is_usable(other) && targets().any(|&it| core.expects_hints(other, it))
+    };
     let keeper = core.placement()?.fallbacks(slot_of(key)).find(keeps)?;
     // A timer in the same step may have changed the hints that the node announces itself.
     let is_limited = !node.owns(key) && node.machine().config().limits.keepers_asked == 1;

@@ -1,8 +1,9 @@
 //! The rules for hashes, and for edited keys that have been overwritten or given a lifetime.
 //!
-//! Apart from numbers, which may be sums, a read returns only words that a write has supplied and that no delete or put
-//! has removed. A set or hash lacks an element only if a removal or an expiry may have taken it away. A sum consists of
-//! at most one assigned number and of increments, including each one that nothing may have removed.
+//! Apart from sums, a read returns only words that a write has supplied and that no delete or put has removed. Each
+//! field has a value that was assigned to that field. A key or an element is missing only if a removal or an expiry may
+//! have taken it away, and an element that was added once does not survive its removal. A sum consists of at most one
+//! assigned number and of increments, including each one that nothing may have removed.
 
 use std::format;
 use std::string::String;
@@ -14,6 +15,7 @@ use super::sums::{MAYBE_DELETED_MAX, Sums};
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::sorted::{SortedMap, SortedSet};
+use crate::base::time::Instant;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::world::operation::{Kind, fields, number};
 
@@ -63,7 +65,8 @@ impl<'a> Elements<'a> {
         let stands = |add: &&Edit| {
             removals.leave(add, shown) != Known::No && !is_overwritten(cluster, add, key, shown)
         };
-        for word in values.iter().filter(|word| number(word).is_none()) {
+        let has_sums = begun(key, shown).any(|edit| matches!(edit.kind, Kind::Incr | Kind::Hincr));
+        for word in values.iter().filter(|word| !has_sums || number(word).is_none()) {
             if !self
                 .0
                 .get(&word[..])
@@ -74,15 +77,71 @@ impl<'a> Elements<'a> {
             }
         }
         self.judge_sums(key, values, (shown, &removals), stands, found);
-        let Some(names) = names(key, values, shown) else { return };
-        for (name, Element { adds, removes, .. }) in self.0.iter().filter(|(name, _)| !names.contains(*name))
-        {
-            // A removal that may have undone the last addition may have undone the earlier ones too.
-            if let Some(add) = adds.iter().rfind(|add| removals.leave(add, shown) == Known::Yes)
-                && !removes.iter().any(|remove| remove.may_remove(add, shown.clock, shown.end))
+        let Some(shape) = Shape::of(cluster, key, shown) else { return };
+        let is_due = |add: &&Edit| {
+            Some(add.start) > shape.since && removals.leave(add, shown) == Known::Yes && stands(add)
+        };
+        match shape.stride {
+            Some(stride) => self.judge_names(values, stride, shown, is_due, found),
+            None if values.is_empty() => judge_absence(key, shown, is_due, found),
+            None => {}
+        }
+        if shape.stride == Some(2) && shape.since.is_none() {
+            self.judge_fields(values, stands, found);
+        }
+    }
+
+    /// Checks which members or fields are among `values`. `is_due` returns whether only a removal of the element can
+    /// have undone an addition.
+    fn judge_names(
+        &self,
+        values: &[Bytes],
+        stride: usize,
+        shown: &Shown,
+        is_due: impl Fn(&&Edit) -> bool,
+        found: &mut dyn FnMut(Finding),
+    ) {
+        let names: SortedSet<&[u8]> = values.iter().step_by(stride).map(|name| &name[..]).collect();
+        for (name, Element { adds, removes, .. }) in &self.0 {
+            let mut known = adds.iter().filter(|add| add.known(shown.clock, shown.end) != Known::No);
+            if !names.contains(name) {
+                // A removal that may have undone the last addition may have undone the earlier ones too.
+                if let Some(add) = known.rfind(|add| is_due(add))
+                    && !removes.iter().any(|remove| remove.may_remove(add, shown.clock, shown.end))
+                {
+                    let text =
+                        format!("no {}, although it was not removed: {}", name.escape_ascii(), add.first);
+                    found(Finding::new("element-lost", text).by(add.first));
+                }
+            } else if let (Some(add), None) = (known.next(), known.next())
+                && add.tries == 1
+                && let Some(remove) = removes.iter().find(|it| it.tries == 1 && it.took_out(shown.clock))
             {
-                let text = format!("no {}, although it was not removed: {}", name.escape_ascii(), add.first);
-                found(Finding::new("element-lost", text).by(add.first));
+                let text =
+                    format!("{}, but its clock covers the removal: {}", name.escape_ascii(), remove.first);
+                found(Finding::new("element-returned", text).by(remove.first));
+            }
+        }
+    }
+
+    /// Checks that each field of a hash has a value that was assigned to that field, unless it has been incremented.
+    fn judge_fields(
+        &self,
+        values: &[Bytes],
+        stands: impl Fn(&&Edit) -> bool,
+        found: &mut dyn FnMut(Finding),
+    ) {
+        for pair in values.chunks_exact(2) {
+            let (name, value) = (&pair[0][..], &pair[1][..]);
+            let explains = |add: &&Edit| add.kind == Kind::Hincr || pairs(add).contains(&(name, value));
+            if self
+                .0
+                .get(name)
+                .is_some_and(|it| !it.adds.iter().rev().any(|add| explains(add) && stands(add)))
+            {
+                let text =
+                    format!("{}={}, which was never assigned", name.escape_ascii(), value.escape_ascii());
+                found(Finding::new("stray-value", text));
             }
         }
     }
@@ -97,7 +156,7 @@ impl<'a> Elements<'a> {
         stands: impl Fn(&&Edit) -> bool,
         found: &mut dyn FnMut(Finding),
     ) {
-        let may_expire = may_expire(key, shown);
+        let may_expire = begun(key, shown).any(|edit| may_expire(edit, shown));
         let mut judge = |name: Option<&[u8]>, text: &[u8], writes: &[&Edit]| {
             let steps =
                 || writes.iter().copied().filter(|edit| matches!(edit.kind, Kind::Incr | Kind::Hincr));
@@ -143,9 +202,29 @@ fn assigned(edit: &Edit, name: Option<&[u8]>) -> Option<i64> {
     }
 }
 
-fn may_expire(key: &Edits, shown: &Shown) -> bool {
-    let mut begun = key.edits.iter().filter(|edit| edit.tries > 0 && edit.start <= shown.end);
-    begun.any(|edit| edit.first.lifetime.is_some_and(|it| it.sure_until_ns <= shown.end.0))
+/// Reports a key that is missing although a write is due. Removing its last element also removes a key.
+fn judge_absence(
+    key: &Edits,
+    shown: &Shown,
+    is_due: impl Fn(&&Edit) -> bool,
+    found: &mut dyn FnMut(Finding),
+) {
+    if !begun(key, shown).any(|edit| matches!(edit.kind, Kind::Srem | Kind::Hdel))
+        && let Some(write) = key.edits.iter().rfind(|edit| edit.kind.has_operand() && is_due(edit))
+    {
+        let text = format!("nothing, although the key was not removed: {}", write.first);
+        found(Finding::new("key-lost", text).by(write.first));
+    }
+}
+
+/// Returns the writes that may have taken effect before the read ended.
+fn begun<'k, 'a>(key: &'k Edits<'a>, shown: &Shown) -> impl Iterator<Item = &'k Edit<'a>> + Clone {
+    let end = shown.end;
+    key.edits.iter().filter(move |edit| edit.tries > 0 && edit.start <= end)
+}
+
+fn may_expire(edit: &Edit, shown: &Shown) -> bool {
+    edit.first.lifetime.is_some_and(|it| it.sure_until_ns <= shown.end.0)
 }
 
 /// Returns whether `put` is a put that the reader knows to have been replaced.
@@ -168,11 +247,33 @@ fn pairs<'a>(edit: &Edit<'a>) -> Vec<(&'a [u8], &'a [u8])> {
     }
 }
 
-/// Returns the members or fields among `values`, or `None` if the key may have another type or may have expired.
-fn names<'a>(key: &Edits, values: &'a [Bytes], shown: &Shown) -> Option<SortedSet<&'a [u8]>> {
-    let begun = || key.edits.iter().filter(|edit| edit.tries > 0 && edit.start <= shown.end);
+/// What a key may hold.
+struct Shape {
+    /// The number of words per element: 1 for a set and 2 for a hash. `None` if the key may have another type.
+    stride: Option<usize>,
+    /// The end of a delete that has removed all other types. The shape applies only to later writes.
+    since: Option<Instant>,
+}
+
+impl Shape {
+    /// Returns `None` if the key may have expired. Even a deleted lifetime counts, because a coordinator that has
+    /// missed the delete still applies it.
+    fn of(cluster: ClusterId, key: &Edits, shown: &Shown) -> Option<Shape> {
+        if begun(key, shown).any(|edit| may_expire(edit, shown)) {
+            return None;
+        }
+        let whole = Shape { stride: stride(begun(key, shown)), since: None };
+        let deletes = key.of_kind(Kind::Delete).filter(|it| it.known(shown.clock, shown.end) == Known::Yes);
+        let last = || deletes.filter_map(|it| Some((it.ended(), it.replaced(cluster)?))).last();
+        let Some((ended, replaced)) = whole.stride.is_none().then(last).flatten() else { return Some(whole) };
+        let is_gone =
+            |edit: &Edit| edit.tries == 1 && edit.acknowledged.is_some_and(|it| replaced.covers(it.0));
+        Some(Shape { stride: stride(begun(key, shown).filter(|edit| !is_gone(edit))), since: Some(ended) })
+    }
+}
+
+fn stride<'a>(writes: impl Iterator<Item = &'a Edit<'a>> + Clone) -> Option<usize> {
     let has_only =
-        |kinds: &[Kind]| begun().all(|edit| kinds.contains(&edit.kind) || !edit.kind.has_operand());
-    let stride = if has_only(&OF_SETS) { 1 } else { has_only(&OF_HASHES).then_some(2)? };
-    (!may_expire(key, shown)).then(|| values.iter().step_by(stride).map(|name| &name[..]).collect())
+        |kinds: &[Kind]| writes.clone().all(|edit| kinds.contains(&edit.kind) || !edit.kind.has_operand());
+    if has_only(&OF_SETS) { Some(1) } else { has_only(&OF_HASHES).then_some(2) }
 }
