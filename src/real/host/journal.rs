@@ -135,7 +135,7 @@ fn log_disk(fact: Fact, look: Look) {
 }
 
 fn is_only_replica(look: Look) -> bool {
-    look.placement().is_some_and(|placement| placement.layout().copies() == 1)
+    look.placement().is_some_and(|it| it.layout().copies() == 1 && !it.history().is_changing())
 }
 
 /// Logs a warning if the cluster of `theirs` ignores this node, which seems to have outlived its own cluster. Returns
