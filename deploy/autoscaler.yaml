@@ -21,6 +21,8 @@
 #
 #     kubectl apply set-last-applied -f deploy/kubernetes.yaml
 #
+# This file and shrink.yaml assume one member per pod, so leave `members` at its default.
+#
 # The autoscaler never scales down, because a member has to hand off its data before its pod is deleted.
 # shrink.yaml takes those steps in order.
 

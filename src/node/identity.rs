@@ -93,6 +93,13 @@ pub enum IdentityFlaw {
     Missing,
 }
 
+impl Loss {
+    /// Returns the loss that [`raise`] records, given the same arguments.
+    pub fn raised(known: Generation, life: u64) -> Loss {
+        Loss(known.next(life))
+    }
+}
+
 impl Identity {
     /// Returns the loss from which this disk has yet to recover, or `None` if, as far as the node can tell, the disk
     /// contains every write that the node has acknowledged.

@@ -10,7 +10,7 @@ use crate::node::cluster::testimony::Testimony;
 use crate::node::context::{Context, Shared};
 use crate::node::duplicate::Encounter;
 use crate::node::fact::Fact;
-use crate::node::identity;
+use crate::node::identity::{self, Loss};
 use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
@@ -20,6 +20,7 @@ use crate::node::responses::prompt;
 
 use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
+use crate::ring::placement::Placement;
 use crate::storage::{self, Position};
 
 /// Handles a frame that carries this node's own identity. Only gossip from another address points to a second process.
@@ -166,7 +167,8 @@ pub fn begin_after_loss(
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
     shared.arrivals.previous = Some(shared.identity.generation);
     let raise = |disk: &mut dyn Disk| identity::raise(&mut shared.identity, known, life, series, disk);
-    at.replica.store.engine.with_reserve(env.disk, raise)?;
+    let loss = (Loss::raised(known, life), cluster.placement().map(Placement::id).unwrap_or_default());
+    at.replica.completeness.lose(loss, &mut at.replica.store, env.disk, raise)?;
     at.replica.numbering.renew(&shared.identity);
     // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations
     // to finish.
@@ -177,12 +179,6 @@ pub fn begin_after_loss(
     // The rebuild overwrites the record of any floor that the sweep is about to adopt. The present floor stays, because
     // it is true of this disk and keeps out the stale values of another old copy.
     at.repair.sweep.compare_again();
-    at.replica.completeness.clear(&mut at.replica.store, env.disk);
-    if at.replica.store.floor.series() > 0 {
-        // Without a note about this loss, a restart would withdraw the floor.
-        let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-        at.replica.completeness.record(&mut at.replica.store, ctx);
-    }
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())
 }
@@ -269,6 +265,7 @@ pub fn settle(
     if !at.replica.store.engine.is_full() || at.repair.table.needs_new_life() {
         note_loss(shared, &mut at.replica, env)?;
     }
+    at.replica.completeness.settle(&mut at.replica.store, env.disk);
     if at.repair.rebuild.has_ended(durable) && complete(shared, &mut at.replica, env)? {
         env.out.facts.push(Fact::DiskRebuilt);
     }

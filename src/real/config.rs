@@ -80,7 +80,7 @@ impl NodeConfig {
     /// Returns the configuration for each member that the process runs.
     pub fn of_members(&self) -> impl Iterator<Item = NodeConfig> {
         (0..self.members).map(|index| NodeConfig {
-            node: Config { address: members::later_address(&self.node.address, index), ..self.node.clone() },
+            node: members::later_node(&self.node, index),
             data: folder::of_member(&self.data, index.into()),
             peer: members::later_socket(self.peer, index),
             http: self.http.map(|http| members::later_socket(http, index)),

@@ -351,15 +351,16 @@ impl Moved {
     }
 }
 
-/// Returns the replicas of `slot` under `newer` that were in another zone under `older`, with other replicas. A zone
-/// that merely gets a new name has the same local quorums as before.
+/// Returns the replicas of `slot` under `newer` that were in another zone under `older`. A zone that merely gets an
+/// unused name does not count, because it has the same local quorums and the same clients as before.
 fn rezoned(newer: &Owners, older: &Owners, slot: Slot) -> impl Iterator<Item = NodeId> {
     let group = move |owners: &Owners, zone: &Zone| -> PerReplica<NodeId> {
         owners.zoned(slot).filter(|it| it.1 == zone).map(|it| it.0).collect()
     };
     let has_moved = move |&(node, zone): &(NodeId, &Zone)| {
         let former = older.zoned(slot).find(|it| it.0 == node && it.1 != zone);
-        former.is_some_and(|(_, former)| !is_same(&group(newer, zone), &group(older, former)))
+        let was_in_use = || older.layout().members().iter().any(|member| member.site.zone == *zone);
+        former.is_some_and(|(_, former)| was_in_use() || !is_same(&group(newer, zone), &group(older, former)))
     };
     newer.zoned(slot).filter(has_moved).map(|(node, _)| node)
 }

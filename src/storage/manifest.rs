@@ -261,6 +261,8 @@ pub struct Contents {
     /// The last edit, without its tables. Its `damaged` field lists all known damage in live tables, including damage
     /// recorded by earlier edits.
     pub rest: ManifestEdit,
+    /// The number of intact edits.
+    pub edits: u64,
     /// Whether the file ends with an invalid frame.
     pub is_torn: bool,
     /// The file numbers of the tables that the edits have removed.
@@ -323,7 +325,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
     if contents.levels.tables().any(|table| table.number >= contents.rest.next_file) {
         return Err(corrupt(offset, "a table has a file number that was never allocated"));
     }
-    contents.rest.damaged = damaged;
+    (contents.rest.damaged, contents.edits) = (damaged, edits);
     Ok(contents)
 }
 

@@ -225,6 +225,8 @@ pub struct Examined {
     pub recovery: Recovery,
     /// The position of the last write that the store would have.
     pub end: Position,
+    /// The number of intact edits in the manifest.
+    pub edits: u64,
 }
 
 /// Reads the files that recovery would read, without modifying anything. Returns `None` if there is no store.
@@ -232,8 +234,8 @@ pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     let files = disk.list()?;
     Numbers::above(&files)?;
     let Survey { contents, replay, live, .. } = read(&files, disk)?;
-    let (recovery, end) = (replay.found, replay.position);
-    Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery, end }))
+    let (recovery, end, edits) = (replay.found, replay.position, contents.edits);
+    Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery, end, edits }))
 }
 
 /// Allocates file numbers above those of all existing files.

@@ -273,7 +273,9 @@ def judge(servers, results, different):
     for name, rows in different.items():
         if standing(node, name)[0] != "differs":
             for text, theirs, ours in rows.values():
-                mistakes.append(f"{text}\n    Redis: {theirs}\n    here:  {ours}")
+                # A command from a later version of Redis has nothing to be compared with.
+                if not theirs.startswith("(error) ERR unknown command "):
+                    mistakes.append(f"{text}\n    Redis: {theirs}\n    here:  {ours}")
     tried = {b"|".join(line.words[:count]).decode("latin-1").upper() for line, _, _ in results for count in (1, 2)}
     names = redis.call("COMMAND", "LIST") + node.call("COMMAND", "LIST")
     for name in sorted({name.decode().upper() for name in names}):

@@ -33,6 +33,7 @@ check("hset mapping", lambda: r.hset(k("user"), mapping={"name": "John", "age": 
 check("hset on an existing field", lambda: r.hset(k("user"), "age", 30), 0)
 check("hgetall", lambda: r.hgetall(k("user")), {"name": "John", "age": "30"})
 check("hget, hexists, hlen", lambda: (r.hget(k("user"), "name"), r.hexists(k("user"), "x"), r.hlen(k("user"))), ("John", False, 2))
+check("httl, which redis-om sends", lambda: r.httl(k("user"), "name", "x"), [-1, -2])
 check("hincrby", lambda: r.hincrby(k("user"), "visits", 2), 2)
 check("hdel", lambda: r.hdel(k("user"), "age", "x"), 1)
 check("sadd", lambda: r.sadd(k("s"), "x", "y", "z", "x"), 3)

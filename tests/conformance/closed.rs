@@ -112,3 +112,24 @@ fn a_stop_rewrites_a_log_that_has_lost_a_durable_write() {
     assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(true));
     assert_eq!(Store::must_open(small(), close(store)).get("last").as_deref(), Some("value"));
 }
+
+/// Such an edit looks torn, and recovery would drop it without complaint, but a clean stop makes it demand the edit.
+#[test]
+fn a_stop_rewrites_a_manifest_that_has_lost_an_edit_without_new_files() {
+    let (mut store, _) = filled(small(), 1);
+    while store.files(FileKind::Table) == 0 {
+        store.put("key", Some("value"));
+        store.pump().expect("the disk works");
+    }
+    let files = store.disk.list().expect("the disk works");
+    let find = |kind| *files.iter().find(|file| file.kind == kind).expect("it exists");
+    let (table, manifest) = (find(FileKind::Table), find(FileKind::Manifest));
+    let before = store.disk.len(manifest).expect("it exists");
+    assert!(store.disk.flip_bit(table, 100));
+    store.engine.scrub_all();
+    store.pump().expect("the disk works");
+    assert!(store.disk.len(manifest).expect("it exists") > before, "an edit should record the damage");
+    store.disk.truncate(manifest, before).expect("it exists");
+    assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(true));
+    Store::must_open(small(), close(store));
+}

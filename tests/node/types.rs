@@ -248,8 +248,10 @@ fn edits_that_have_waited_for_a_query_respect_the_backlog_limit() {
     [2, 3].into_iter().for_each(|node| table.put_to_sleep(node));
     let tags = ["a", "b", "c"].map(|key| table.ask(1, strict(add(key, "member"))));
     [2, 3].into_iter().for_each(|node| table.wake(node));
-    assert_eq!(table.replies.get(&tags[2]), Some(&Outcome::Rejected(Rejection::Overloaded)));
-    assert!(table.peek(1, "c").is_empty() && !table.peek(1, "b").is_empty());
+    // The third edit is passed on, so another replica numbers it.
+    let reply = table.replies.get(&tags[2]);
+    assert!(matches!(reply, Some(Outcome::Written { dot, .. }) if dot.actor.node.0 != 1), "{reply:?}");
+    assert!(!table.peek(1, "b").is_empty());
 }
 
 #[test]

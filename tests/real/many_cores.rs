@@ -1,8 +1,9 @@
 use std::fs;
 use std::net::TcpListener;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use crate::kit::{Node, Scratch, Value, eventually, free_ports, held, kvnode};
+use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, kvnode};
 use crate::members::turn;
 
 const KEYS: usize = 100;
@@ -151,4 +152,58 @@ fn a_port_conflict_on_the_second_member_prevents_startup() {
     let address = taken.local_addr().expect("the port is open");
     assert!(error.contains(&format!("cannot listen for peers on {address}")), "{error}");
     assert!(!process.data().exists());
+}
+
+#[test]
+fn an_added_member_finds_the_cluster_without_the_configured_seeds() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut process = processes(&scratch, 1).remove(0);
+    configure(&process, "members = 2", "members = 1");
+    process.start();
+    write_all(&process);
+    assert!(process.terminate().success());
+    configure(&process, "members = 1", "members = 2");
+    configure(&process, &format!("seeds = ['{}']", process.peer), "seeds = ['127.0.0.1:1']");
+    process.start();
+    settled(&process, 2);
+}
+
+#[test]
+fn clients_wait_if_a_later_member_is_the_first_seed() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut process = processes(&scratch, 1).remove(0);
+    let second = format!("seeds = ['127.0.0.1:{}']", process.peer.port() + 1);
+    configure(&process, &format!("seeds = ['{}']", process.peer), &second);
+    configure(&process, "gossip_every = '100ms'\nsuspect_after = '1s'", "");
+    let began = Instant::now();
+    process.start();
+    assert_eq!(process.connect().call(&["PING"]), Value::from("PONG"));
+    assert!(began.elapsed() > Duration::from_millis(700), "{}", process.log());
+}
+
+/// A scheduled backup would otherwise displace the last one that has all the keys.
+#[test]
+fn a_backup_fails_if_a_member_has_lost_the_only_copy_of_its_keys() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut process = processes(&scratch, 1).remove(0);
+    process.start();
+    settled(&process, 2);
+    assert!(process.terminate().success());
+    fs::remove_dir_all(process.data().join("member-2")).expect("it exists");
+    process.start();
+    eventually("the empty member's layout", || {
+        (process.log().matches("layout 2 is in force").count() == 4).then_some(())
+    });
+    let (backup, node) = (scratch.0.join("backup"), process.client.to_string());
+    let command = ["backup", backup.to_str().expect("UTF-8"), "--node", &node];
+    let output = crate::backup::run(&command);
+    assert!(
+        !output.status.success() && format!("{output:?}").contains("has lost its directory"),
+        "{output:?}"
+    );
+    let salvaged = json(&[&command[..], &["--salvage"]].concat());
+    assert!(
+        salvaged["warning"].as_str().is_some_and(|it| it.contains("has lost its directory")),
+        "{salvaged}"
+    );
 }

@@ -289,7 +289,7 @@ fn the_founder_decides_which_keys_are_strong() {
     assert_eq!(take(&mut founder, "2"), Value::Null);
     assert_eq!(founder.call(&["GET", "lock:a"]), Value::from("1"));
     let Value::Text(refused) = other.call(&["SET", "cfg:a", "1", "NX"]) else { panic!("expected an error") };
-    assert!(refused.ends_with("use a key that begins with strong: or lock:"), "{refused}");
+    assert!(refused.contains("use a key that begins with strong: or lock: ("), "{refused}");
 
     let Value::Text(status) = other.call(&["KV.CLUSTER", "STATUS"]) else { panic!("expected a string") };
     let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");

@@ -209,3 +209,26 @@ fn counters_sets_and_maps_work_through_any_node() {
     assert_eq!(client.call(&["GET", "hits"]), Value::Null);
     assert_eq!(client.insist(&["INCR", "hits"]), Value::Integer(1));
 }
+
+/// Clients such as `cashews` pop until a reply is short.
+#[test]
+fn a_short_reply_to_spop_means_that_the_set_is_empty() {
+    let scratch = Scratch::new();
+    let mut nodes = three(&scratch);
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(|node| node.await_members(3));
+    let members: Vec<String> = (0..90).map(|number| number.to_string()).collect();
+    let drain = |mut client: Client, key: &str| {
+        while matches!(client.insist(&["SPOP", key, "30"]), Value::Array(taken) if taken.len() == 30) {}
+        client.insist(&["SCARD", key])
+    };
+    for key in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        let add = ["SADD", key].into_iter().chain(members.iter().map(String::as_str));
+        nodes[0].connect().insist(&Vec::from_iter(add));
+        let clients = nodes.each_ref().map(Node::connect);
+        let left = std::thread::scope(|scope| {
+            clients.map(|client| scope.spawn(|| drain(client, key))).map(|it| it.join().expect("no panic"))
+        });
+        assert_eq!(left, [0; 3].map(Value::Integer), "{key}");
+    }
+}

@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot, Zone};
+use crate::base::site::Site;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
@@ -17,7 +18,7 @@ use crate::node::context::Shared;
 use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::message::Message;
-use crate::ring::layout::{LayoutId, Member};
+use crate::ring::layout::{Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
 
 /// The number of gossip rounds that a member waits before proposing a resize, per live member ahead of it. Each
@@ -135,9 +136,11 @@ impl Scaling {
         self.notices.merge(notices, terms(shared, env));
     }
 
-    /// Returns the target number of members, which is never less than the number of replicas per key.
+    /// Returns the target number of members, which always suffices to give each replica of a key its own host.
     pub fn wanted(&self, placement: &Placement) -> usize {
-        self.for_load(placement).max(placement.layout().n.into())
+        let layout = placement.layout();
+        let shared = if lacks_replicas(layout) { layout.members().len() - layout.hosts() } else { 0 };
+        self.for_load(placement).max(usize::from(layout.n) + shared)
     }
 
     /// Returns the number of members that the load alone calls for.
@@ -180,8 +183,17 @@ impl Scaling {
         }
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
-        let lacks_replicas = members.len() < placement.layout().n.into();
-        let useful = idle_spares(placement, view).into_iter().filter_map(|card| {
+        let lacks_replicas = lacks_replicas(placement.layout());
+        let mut spares = idle_spares(placement, view);
+        if self.for_load(placement) <= members.len() {
+            let mut taken: Vec<&Site> = members.iter().map(|member| &member.site).collect();
+            spares.retain(|card| {
+                let is_new = !taken.iter().any(|site| site.shares_host(&card.site));
+                taken.push(&card.site);
+                is_new
+            });
+        }
+        let useful = spares.into_iter().filter_map(|card| {
             let members = sizes.entry(&card.site.zone).or_insert_with(|| size(&card.site.zone));
             *members += 1;
             let is_needed = self.zones.get(&card.site.zone).is_none_or(|wanted| *members <= *wanted);
@@ -248,7 +260,9 @@ fn choose<'a>(mut spares: Vec<&'a Card>, count: usize, placement: &Placement) ->
         let size = |zone: &Zone| chosen.iter().filter(|card| card.site.zone == *zone).count();
         let is_too_small =
             |zone: &&Zone| zones.len() < n && !zones.contains(zone) && size(zone) * n < members;
-        let Some(zone) = chosen.iter().map(|card| &card.site.zone).rfind(is_too_small) else {
+        let passed_over = chosen.iter().map(|card| &card.site.zone).rfind(is_too_small);
+        // A cluster that lacks replicas needs every new host.
+        let Some(zone) = passed_over.filter(|_| !lacks_replicas(layout)) else {
             return chosen.into();
         };
         spares.retain(|card| card.site.zone != *zone);
@@ -258,6 +272,10 @@ fn choose<'a>(mut spares: Vec<&'a Card>, count: usize, placement: &Placement) ->
 /// Returns whether any node keeps hints. A former member that is down never reports that its hints are gone.
 fn has_hints(placement: &Placement, view: &ClusterView) -> bool {
     view.keepers().all().any(|node| !view.is_down(node) || placement.layout().member(node).is_some())
+}
+
+fn lacks_replicas(layout: &Layout) -> bool {
+    layout.copies() < layout.n.into()
 }
 
 fn zones_of(placement: &Placement) -> SortedSet<&Zone> {
@@ -301,7 +319,6 @@ mod tests {
 
     use crate::member::gossip::{Gossip, News};
     use crate::node::testing::{Bench, card};
-    use crate::ring::layout::Layout;
 
     /// Returns the orders that shrink a cluster with three zones: nodes 1 to 3, nodes 4 and 5, and node 6.
     fn shrink(spares: &[u64], needed_in_a: usize) -> Orders {
@@ -325,6 +342,31 @@ mod tests {
         assert_eq!(shrink(&[2, 5, 6], 2), Orders::of(NodeId(2), Order::Leave));
         assert_eq!(shrink(&[5, 6], 2), Orders::of(NodeId(5), Order::Leave));
         assert_eq!(shrink(&[6], 2), Orders::default());
+    }
+
+    #[test]
+    fn spares_on_other_hosts_supply_the_replicas_that_a_shared_host_cannot_hold() {
+        let site = Site { host: Some("shared".into()), ..card(1).site };
+        let member =
+            |node| Member { site: site.clone(), ..Member::new(NodeId(node), site.zone.clone(), 1, node) };
+        let placement =
+            Placement::of(&Layout::new(1, 3, [1, 2, 3, 8].map(member).into()).expect("a valid layout"));
+        let (mut bench, layout) = (Bench::new(3), placement.id());
+        let other = Site { host: Some("other".into()), zone: Zone("y".into()) };
+        for card in [
+            Card { site, ..card(4) },
+            Card { site: other.clone(), ..card(5) },
+            Card { site: other, ..card(6) },
+            card(7),
+        ] {
+            let standing = Standing { join: Join::Spare, whole: layout, ..Standing::default() };
+            let (node, sender) = (card.node, News { card, heartbeat: 2, keeps_for: Vec::new(), standing });
+            let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
+            let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
+            bench.view.merge(node, &gossip, bench.now.mono);
+        }
+        let orders = Scaling::default().orders(&placement, &bench.view);
+        assert_eq!(Vec::from_iter(orders.nodes.keys().map(|node| node.0)), [5, 7]);
     }
 
     #[test]

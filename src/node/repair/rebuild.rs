@@ -200,6 +200,10 @@ impl Rebuild {
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let store = &mut replica.store;
         let Some(transfer) = self.task.as_mut().map(|job| &mut job.transfer) else {
+            if !store.engine.is_full() {
+                // An aborted transfer has not pinned its batches, so the trees cannot be saved yet.
+                store.engine.pin_ingestions(ctx.disk);
+            }
             return store.ingestion.discard();
         };
         let collected = store.ingestion.collected();

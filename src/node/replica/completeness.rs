@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskError};
 use crate::node::context::Context;
 use crate::node::identity::{Identity, Loss};
 use crate::node::replica::floor::Floor;
@@ -37,6 +37,8 @@ pub struct Completeness {
     /// `None` if the record was unreadable at startup.
     whole: Option<LayoutId>,
     unproven: Unproven,
+    /// The note about the latest loss, if the disk has not taken it yet.
+    owed: Option<Note>,
 }
 
 /// The slots that this node has received while a source was damaged. The node may lack some of their keys. If the
@@ -58,7 +60,7 @@ impl Unproven {
 }
 
 /// The record of a transfer's progress. In the log, it always follows a record of the floor.
-#[derive(Clone, Debug, Encode, Decode)]
+#[derive(Clone, Debug, Hash, Encode, Decode)]
 struct Note {
     /// The data loss, if any, that caused this node to fetch the slots. A stored note about a different loss is
     /// ignored.
@@ -82,6 +84,7 @@ impl Completeness {
         let note = note.filter(|note| note.loss == identity.loss() && note.layout == layout);
         Completeness {
             has_note: note.is_some(),
+            owed: None,
             received: note.map(|note| note.received).unwrap_or_default(),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).ok(),
@@ -212,7 +215,8 @@ impl Completeness {
         // If the note cannot be written, the node requests these slots again after its next restart. It must still
         // wait for their data to become durable.
         if store.record_floor(ctx.disk) {
-            let _optional = store.write(keyspace::SENT, &note, ctx.disk);
+            let written = store.write(keyspace::SENT, &note, ctx.disk);
+            self.owed.take_if(|_| written.is_ok());
         }
         self.record_whole(store, ctx);
         self.recorded = store.appended();
@@ -259,6 +263,40 @@ impl Completeness {
         }
     }
 
+    /// Runs `raise`, which records `loss` in the identity file, and forgets the received slots. The floor is still true
+    /// of this disk, but a restart keeps it only if a note about the loss says so. That note is therefore synced first.
+    pub fn lose(
+        &mut self,
+        (loss, layout): (Loss, LayoutId),
+        store: &mut Store,
+        disk: &mut dyn Disk,
+        raise: impl FnMut(&mut dyn Disk) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let note = (store.floor.series() > 0).then(|| Note {
+            loss: Some(loss),
+            layout,
+            received: SlotSet::default(),
+        });
+        let is_noted =
+            note.as_ref().is_some_and(|note| vouch(note, store, disk) && store.engine.sync_now(disk).is_ok());
+        if let Some(poisoned) = store.engine.poisoned() {
+            // The node is about to halt, and notices the loss again after its restart.
+            return Err(poisoned.why);
+        }
+        store.engine.with_reserve(disk, raise)?;
+        if is_noted {
+            self.received = SlotSet::default();
+        }
+        self.clear(store, disk);
+        self.owed = note.filter(|_| !is_noted);
+        Ok(())
+    }
+
+    /// Logs the note that [`Completeness::lose`] could not write, for example because the disk was full.
+    pub fn settle(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.owed.take_if(|note| !store.engine.is_full() && vouch(note, store, disk));
+    }
+
     /// Deletes the record of the received slots. Called once every slot is complete and whenever the node learns of
     /// another data loss.
     pub fn clear(&mut self, store: &mut Store, disk: &mut dyn Disk) {
@@ -267,6 +305,13 @@ impl Completeness {
             let _ = store.engine.put(keyspace::SENT, None, disk);
         }
     }
+}
+
+/// Logs the floor and then the `note`. Returns whether the log has taken both.
+fn vouch(note: &Note, store: &mut Store, disk: &mut dyn Disk) -> bool {
+    store.engine.pin_ingestions(disk)
+        && store.record_floor(disk)
+        && store.write(keyspace::SENT, note, disk).is_ok()
 }
 
 fn owned_slots(ctx: &Context) -> impl Iterator<Item = Slot> {

@@ -280,6 +280,23 @@ mod tests {
     }
 
     #[test]
+    fn the_trees_are_not_saved_until_their_batches_are_pinned() {
+        let mut bench = Bench::new(1);
+        assert!(stage(&mut bench, "a"));
+        bench.replica.store.keep_trees();
+        seal(&mut bench);
+        run_job(&mut bench);
+        bench.sync();
+        let saves = |bench: &mut Bench| {
+            while bench.replica.store.keep_trees() {}
+            bench.replica.store.saved.is_complete()
+        };
+        assert!(!saves(&mut bench));
+        assert!(bench.replica.store.engine.pin_ingestions(&mut bench.disk));
+        assert!(saves(&mut bench));
+    }
+
+    #[test]
     fn no_truncation_of_the_manifest_can_make_a_pinned_batch_disappear_unnoticed() {
         let mut bench = Bench::new(1);
         assert!(stage(&mut bench, "a"));

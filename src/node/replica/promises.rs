@@ -76,6 +76,10 @@ pub fn note_copy(
         return Ok(());
     }
     let promise = load(key, &held, store, disk)?;
+    if held.is_empty() {
+        // If the merge fails, only a sweep can remove the record.
+        store.index_for_sweep(key, disk)?;
+    }
     save(key, &Promise { copied, ..promise }, store, disk)
 }
 

@@ -237,7 +237,8 @@ impl Store {
     /// another call is needed to finish saving them.
     pub fn keep_trees(&mut self) -> bool {
         if !self.saved.is_loading() || self.engine.is_damaged() {
-            let is_exact = self.exact_forest().is_some();
+            // Saved trees that outlived an ingestion would list missing keys, and transfers would skip those keys.
+            let is_exact = self.exact_forest().is_some() && !self.engine.has_unpinned();
             self.saved.keep(is_exact.then_some(&self.forest), &mut self.engine);
         }
         self.saved.is_saving()

@@ -192,7 +192,7 @@ fn slots(out: &mut Metrics, report: &Report) {
 
 /// Writes the metrics for the desired cluster size and the load behind it.
 fn load(out: &mut Metrics, status: &Status) {
-    out.gauge("nodes_wanted", "The recommended cluster size for the current load.", status.nodes_wanted);
+    out.gauge("nodes_wanted", "The cluster size that the load and the replicas need.", status.nodes_wanted);
     let ratio = |percent: u8| f64::from(percent) / 100.0;
     out.gauge(
         "mean_busy_ratio",

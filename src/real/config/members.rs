@@ -94,8 +94,18 @@ pub fn later_socket(address: SocketAddr, by: u16) -> SocketAddr {
     SocketAddr::new(address.ip(), address.port() + by)
 }
 
+/// Returns the settings of the member with `index`, given those of the `first`. The first member serves as a seed for
+/// the others, because the configured seeds may be gone by the time that a member is added.
+pub fn later_node(first: &Config, index: u16) -> Config {
+    let mut node = Config { address: later_address(&first.address, index), ..first.clone() };
+    if index > 0 && !node.seeds.contains(&first.address) {
+        node.seeds.push(first.address.clone());
+    }
+    node
+}
+
 /// Returns the address with its port increased by `by`.
-pub fn later_address(address: &Address, by: u16) -> Address {
+fn later_address(address: &Address, by: u16) -> Address {
     let text = match (address.0.rsplit_once(':'), port_of(address)) {
         (Some((machine, _)), Some(port)) if by > 0 => format!("{machine}:{}", port + by),
         _ => address.to_string(),

@@ -56,13 +56,13 @@ async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
 /// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round, but
 /// an attempt to reach a machine that was down may take three rounds to time out and be repeated.
 ///
-/// A node with the default `peer` does not wait, because no other machine can reach it.
-fn client_delay(config: &NodeConfig, look: Look) -> Option<Duration> {
+/// A node with the default `peer` waits only if it `has_siblings` with a layout, because no other machine can reach it.
+fn client_delay(config: &NodeConfig, look: Look, has_siblings: bool) -> Option<Duration> {
     let node = &config.node;
     let founds =
         look.placement().is_none() && node.seeds.first() == Some(&node.address) && node.founders == 1;
     let half_rounds = if config.peer.ip().is_loopback() { 3 } else { 8 };
-    (founds && config.peer != PEER)
+    (founds && (config.peer != PEER || has_siblings))
         .then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * half_rounds / 2)
 }
 
@@ -76,10 +76,15 @@ pub struct ClientHold {
 }
 
 impl ClientHold {
-    /// Returns `None` if the node can accept clients at once.
-    pub fn new(config: &NodeConfig, look: Look, refusals: &Refusals) -> Option<ClientHold> {
+    /// Returns `None` if the process can accept clients at once. Any of its `members` can be the first seed.
+    pub fn new(config: &NodeConfig, members: &[(Look, &Refusals)]) -> Option<ClientHold> {
+        let has_siblings = members.iter().any(|(look, _)| look.placement().is_some());
+        let (delay, refusals) =
+            config.of_members().zip(members).find_map(|(config, &(look, refusals))| {
+                Some((client_delay(&config, look, has_siblings)?, refusals.clone()))
+            })?;
         let own = config.of_members().map(|member| member.node.address).collect();
-        Some(ClientHold { delay: client_delay(config, look)?, refusals: refusals.clone(), own })
+        Some(ClientHold { delay, refusals, own })
     }
 
     /// Turns clients away for as long as the founder is [shut out](Refusals::is_shut_out). The seed that refuses it is

@@ -128,6 +128,10 @@ fn log_disk(fact: Fact, look: Look) {
              memory and open files; a crash now would lose it. Never delete files in the data directory, not \
              even `wal-*`"
         ),
+        Fact::OldCopyNoticed => warn!(
+            "a peer knows of writes that this data directory lacks, so it is an old copy: if most members have \
+             been rolled back, start all members before clients write"
+        ),
         Fact::TreesCounted => info!("the Merkle trees have been recomputed"),
         Fact::DamageRepaired => info!("a damaged table has been repaired"),
         _ => {}

@@ -99,7 +99,8 @@ impl Process {
         let members = open_members(config, &seats)?;
         let port = listener.address().map_or(config.client.port(), |address| address.port());
         let server = server(config, &members, port);
-        let hold = ClientHold::new(config, members[0].owner.node.look(), &members[0].owner.links.refusals);
+        let looks = members.iter().map(|Member { owner, .. }| (owner.node.look(), &owner.links.refusals));
+        let hold = ClientHold::new(config, &Vec::from_iter(looks));
         let traffic = server.traffic.clone();
         tokio::spawn(async move { traffic.measure().await });
 

@@ -29,6 +29,7 @@ use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
 use serde_json::json;
 
+use crate::base::id::NodeId;
 use crate::disk::{FileKind, FileName};
 use crate::node::cluster::notes::Notes;
 use crate::node::identity;
@@ -44,6 +45,8 @@ use crate::real::tools::data::ReadOnly;
 use crate::real::tools::findings;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
+use crate::ring::history::History;
+use crate::ring::layout::Layout;
 use crate::storage::inspect::{self, Inspection};
 
 /// The maximum number of tables to copy before requesting a new description. The tables are all opened up front, so
@@ -61,6 +64,9 @@ const RENEW_LOG: &str = "check that the disk has free space, and stop the node w
                          log or manifest from memory; then start it and retry the backup";
 const KEEP_RUNNING: &str = "do not stop the node, because it could not start again: retry the backup in two hours, \
                             when its scrubs have replaced the log and the manifest";
+const EMPTIED: &str = "a member of this process has lost its directory, so a backup lacks that member's keys";
+const SOLE_COPY: &str = "no other host has them, so put the directory back or restore an earlier backup; \
+                         `--salvage` copies the remaining keys";
 pub const SALVAGED: &str = "this copy may contain damaged tables: `kvnode data verify` lists them";
 
 /// Copies the data directory of `node` to `target`, a new or empty directory, and verifies the copy. Returns the text
@@ -70,9 +76,14 @@ pub fn run(node: &Remote, target: &Path, salvages: bool, as_json: bool) -> io::R
     let before = describe(node)?;
     // The check precedes the creation of any directory, because even an empty one would prevent the restart.
     check_outside(&before, target)?;
+    let is_emptied = has_emptied_member(&before);
+    if is_emptied && !salvages && before.iter().any(|moment| moment.is_only_host) {
+        return Err(io::Error::other(format!("{EMPTIED}: {SOLE_COPY}")));
+    }
     place.fill(|partial| copy_members(node, &before, partial, salvages))?;
     let omitted =
         before.first().map(|first| omitted_members(&first.folder, before.len())).transpose()?.flatten();
+    let omitted = omitted.or(is_emptied.then(|| format!("{EMPTIED}: back the node up again later")));
     let warnings = || before.iter().map(|moment| moment.warning.as_deref());
     let has_member = warnings().any(|warning| warning != Some(NO_MEMBER));
     let warning = omitted.as_deref().or(warnings().flatten().find(|&it| !has_member || it != NO_MEMBER));
@@ -88,6 +99,31 @@ fn omitted_members(data: &Path, running: usize) -> io::Result<Option<String>> {
              have left the cluster, set `members = {stored}`, restart the node and repeat the backup"
         )
     }))
+}
+
+/// Returns whether a node of the process is not a member, although another knows of a member at its address.
+fn has_emptied_member(moments: &[Moment]) -> bool {
+    let outsiders = moments.iter().filter(|moment| moment.warning.as_deref() == Some(NO_MEMBER));
+    let mut addresses = outsiders.filter_map(|moment| moment.address.as_ref());
+    addresses.any(|address| moments.iter().any(|moment| moment.neighbours.contains(address)))
+}
+
+/// Returns the nodes whose directories are in a copy, and the newest layout that any of them knows.
+pub fn roster(copy: &Path) -> io::Result<(Vec<NodeId>, Option<Layout>)> {
+    let (mut nodes, mut layouts) = (Vec::new(), Vec::new());
+    for member in folder::of_members(copy)? {
+        let identity = identity::read(&mut ReadOnly::new(&member));
+        let identity = identity.map_err(|cause| error(ErrorKind::Other, &member, OpenError::from(cause)))?;
+        nodes.extend(identity.map(|identity| identity.node));
+        layouts.extend(history_of(&member)?.map(|history| history.newest().clone()));
+    }
+    Ok((nodes, layouts.into_iter().max_by_key(|layout| layout.version)))
+}
+
+fn history_of(member: &Path) -> io::Result<Option<History>> {
+    let notes =
+        Notes::open(&mut ReadOnly::new(member)).map_err(|cause| error(ErrorKind::Other, member, cause))?;
+    Ok(notes.and_then(|notes| notes.history))
 }
 
 /// The kind of copy that a command has made.
@@ -144,9 +180,7 @@ pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> 
 pub fn layout_of(copy: &Path) -> io::Result<(u32, bool)> {
     let (mut newest, mut oldest) = (0, u32::MAX);
     for member in folder::of_members(copy)? {
-        let notes = Notes::open(&mut ReadOnly::new(&member))
-            .map_err(|cause| error(ErrorKind::Other, &member, cause))?;
-        let versions = notes.and_then(|notes| notes.history).map_or((0, 0), |history| history.versions());
+        let versions = history_of(&member)?.map_or((0, 0), |history| history.versions());
         (newest, oldest) = (newest.max(versions.0), oldest.min(versions.1));
     }
     Ok((newest, oldest < newest))

@@ -59,13 +59,15 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
 fn order(node: &Remote, line: &str, ask: impl Fn(&str) -> io::Result<Value>) -> io::Result<Value> {
     let failed = |why| io::Error::other(format!("{node}: {why}"));
     // A node that cannot be reached at all fails here, so any later silence leaves the outcome open.
-    ask(STATUS)?;
+    let asked = ask(STATUS)?["node"].take();
     let plan = ask(line).map_err(|error| if is_refusal(&error) { error } else { failed(UNKNOWN) })?;
     let began = Instant::now();
     loop {
         match ask(STATUS) {
-            Ok(status) if status["pending"] != true => {
-                return if is_carried_out(&plan, &status) { Ok(plan) } else { Err(failed(OVERTAKEN)) };
+            Ok(status) if status["pending"] != true && is_carried_out(&plan, &status) => return Ok(plan),
+            // Once a member has been removed, another member of its process answers, and may not know that yet.
+            Ok(status) if status["pending"] != true && status["node"] == asked => {
+                return Err(failed(OVERTAKEN));
             }
             _ if began.elapsed() < DECISION => thread::sleep(DECISION / 50),
             Ok(_) => return Err(failed(PENDING)),
@@ -123,6 +125,19 @@ mod tests {
         };
         let node = Remote::from(SocketAddr::from(([127, 0, 0, 1], 1)));
         order(&node, "KV.CLUSTER UPDATE", ask).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn another_member_of_the_process_gets_time_to_learn_of_the_change() {
+        let outcome = |answering| {
+            let status = |node, slots| json!({ "node": node, "members": [{ "node": "a", "slots": slots }] });
+            let plan = json!({ "removed": ["a"] });
+            let replies = [status("a", Some(1)), plan, status(answering, Some(1)), status(answering, None)];
+            let asked = Cell::new(0);
+            let ask = |_: &str| Ok(replies[asked.replace(asked.get() + 1)].clone());
+            order(&Remote::from(SocketAddr::from(([127, 0, 0, 1], 1))), "KV.CLUSTER REMOVE a", ask).is_ok()
+        };
+        assert_eq!(["a", "b"].map(outcome), [false, true]);
     }
 
     #[test]

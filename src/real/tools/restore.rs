@@ -12,7 +12,6 @@ use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
 
 use crate::disk::{FileKind, FileName};
-use crate::node::cluster::notes::Notes;
 use crate::node::identity::{self, IdentityError, IdentityFlaw};
 use crate::node::open::OpenError;
 use crate::real::config::NodeConfig;
@@ -23,8 +22,9 @@ use crate::real::host::{folder, quarantine};
 use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::{Inventory, SALVAGE};
 use crate::real::tools::backup::source::Source;
-use crate::real::tools::backup::{Made, SALVAGED, layout_of, report, verify};
+use crate::real::tools::backup::{Made, SALVAGED, layout_of, report, roster, verify};
 use crate::real::tools::data::ReadOnly;
+use crate::ring::layout::Layout;
 
 const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup, or pass \
                         --salvage to accept damaged tables";
@@ -68,7 +68,7 @@ pub fn run(
     }
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     if !is_whole_cluster {
-        check_has_peers(backup, members.len())?;
+        check_has_peers(backup)?;
     }
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
     for (index, (backup, target)) in targets().enumerate() {
@@ -141,13 +141,16 @@ fn doubt(restored: usize, configured: usize) -> String {
     doubt
 }
 
-/// Refuses a backup whose `members` were the whole cluster. They would decide on layouts and sweep deleted keys without
+/// Refuses a backup whose members were the whole cluster. They would decide on layouts and sweep deleted keys without
 /// asking any node that has joined since, and that node's newer keys would then count as deleted.
-fn check_has_peers(backup: &Path, members: usize) -> io::Result<()> {
-    let notes =
-        Notes::open(&mut ReadOnly::new(backup)).map_err(|cause| error(ErrorKind::Other, backup, cause))?;
-    let history = notes.and_then(|notes| notes.history);
-    if history.is_none_or(|history| history.newest().members().len() > members) {
+fn check_has_peers(backup: &Path) -> io::Result<()> {
+    let (copied, layout) = roster(backup)?;
+    // On a single host, a member that has not been copied may merely have lost its directory.
+    let has_peers = |layout: Layout| match layout.hosts() {
+        1 => layout.members().len() > copied.len(),
+        _ => layout.nodes().any(|node| !copied.contains(&node)),
+    };
+    if layout.is_none_or(has_peers) {
         return Ok(());
     }
     let what = "the backup was taken while this node was the whole cluster. If other nodes have joined since, \

@@ -103,8 +103,12 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
         }
         let (mut infos, mut errors) = (BTreeMap::new(), BTreeMap::new());
         for (node, reply) in asked.join_all().await {
-            match reply {
-                Ok(text) => infos.extend([(node, parse(&text))]),
+            match reply.map(|text| parse(&text)) {
+                // A process that no longer runs this member describes another.
+                Ok(info) if info.get("node") != Some(&node) => {
+                    errors.extend([(node, "another member answers at this address".into())]);
+                }
+                Ok(info) => infos.extend([(node, info)]),
                 Err(error) => errors.extend([(node, error.to_string())]),
             }
         }

@@ -9,12 +9,16 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::sorted::SortedSet;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::register;
 use crate::causal::siblings::Siblings;
+use crate::sim::drive::casualty;
 use crate::sim::drive::simulation::Simulation;
+use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::probe::probe;
+use crate::sim::world::operation::Operation;
 use crate::sim::world::{World, clock};
 
 /// Clocks that differ by less than this never excuse a leftover, however short the limit is.
@@ -22,20 +26,26 @@ const USUAL_CLOCK_ERROR: Duration = Duration::from_secs(1);
 /// A tombstone may just miss one sweep, and that of a counter or a register then needs two more.
 const SWEEPS: u64 = 3;
 
-/// Checks that no member has any leftovers once the cluster has been idle for at most `within`.
+/// Checks that no member has any leftovers once the cluster has been idle for at most `within`, and that the cleanup
+/// has harmed no data. If keys are due to expire in that time, it counts from the last of these expiries.
 pub fn check(recovered: &mut Simulation, within: Duration) -> Check {
     recovered.with_copy(|simulation| wait(simulation, within))
 }
 
 fn wait(simulation: &mut Simulation, within: Duration) -> Check {
-    let began = simulation.world.now();
+    let (recovered, known) = (simulation.world.now(), simulation.judge.violations().len());
     let keys = simulation.world.history().iter().map(|operation| &operation.key);
     let keys: Vec<Bytes> = keys.collect::<SortedSet<_>>().into_iter().cloned().collect();
+    let began = last_expiry(simulation.world.history(), recovered + within).max(recovered);
+    simulation.run_until(began);
     let (mut waited, mut findings) = (Duration::ZERO, Findings::default());
     loop {
         let first = first_leftover(&simulation.world, &keys, within);
         if first.is_none() || waited >= within {
             first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
+            if simulation.world.now() > recovered {
+                harm(simulation, known).into_iter().for_each(|finding| findings.add(|| finding));
+            }
             let looked_at = match exemption(&simulation.world, within) {
                 None => format!("no tombstones, long clocks, expired keys or moved data after {waited}"),
                 Some(why) => format!("no moved data after {waited}; tombstones may stay, because {why}"),
@@ -45,6 +55,24 @@ fn wait(simulation: &mut Simulation, within: Duration) -> Check {
         waited = Duration(waited.0 + waited.0 / 4 + Duration::from_secs(1).0).min(within);
         simulation.run_until(began + waited);
     }
+}
+
+/// Returns the last time before `limit` by which a lifetime in `history` has clearly ended.
+fn last_expiry(history: &[Operation], limit: Instant) -> Instant {
+    let ends = history
+        .iter()
+        .filter_map(|operation| Some(Instant(operation.lifetime?.over_from_ns) + USUAL_CLOCK_ERROR));
+    ends.filter(|&end| end < limit).max().unwrap_or(Instant::ZERO)
+}
+
+/// Returns the violations beyond the `known` ones, and any loss or return of data.
+fn harm(Simulation { world, judge }: &Simulation, known: usize) -> Vec<Finding> {
+    let violations = judge.violations()[known..].iter().filter(|it| casualty::counts(it, world)).cloned();
+    if world.has_casualties() {
+        return violations.collect();
+    }
+    let checks = check::of_world(world.scenario(), &judge.history(world), &probe(world), &[], judge.ghost());
+    violations.chain(checks.into_iter().flat_map(|check| check.findings)).collect()
 }
 
 /// Returns the first thing that a member should remove from `keys` if it has `within` to do so.
@@ -120,9 +148,17 @@ fn is_sweepable(held: &Siblings) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Instant;
     use crate::sim::scenario::Scenario;
     use std::sync::Arc;
+
+    #[test]
+    fn a_key_that_expires_after_the_recovery_must_go_too() {
+        let text = "[cluster]\nnodes = 3\n[run]\nduration = '4s'\n[clients]\noperations = [\
+                    { at = '3s', client = 0, op = 'put', key = 'k0', value = '1', node = 'n1', expires = '5s' }]";
+        let mut simulation = Simulation::new(Arc::new(Scenario::read(text, "late").expect("a scenario")), 1);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(5));
+        assert!(!check(&mut simulation, Duration::from_secs(60)).ok, "a sweep takes ten minutes");
+    }
 
     #[test]
     fn a_sweep_that_does_not_end_is_detected() {

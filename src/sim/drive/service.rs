@@ -22,9 +22,9 @@ use crate::sim::drive::casualty;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::report::story;
-use crate::sim::world::operation::{Class, Operation};
+use crate::sim::world::operation::{Class, Kind, Operation};
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
-use crate::sim::world::workload::script::Script;
+use crate::sim::world::workload::script::{Carried, Listed, Script};
 
 /// The time within which every node must serve a read and a write. Nodes may need most of this time to detect that
 /// another node is back.
@@ -49,19 +49,13 @@ fn serve(simulation: &mut Simulation) -> Check {
         false => (0..simulation.world.hosts().len()).take(NODES_MAX).collect(),
     };
     let strong = simulation.world.scenario().nodes[0].strong.clone();
-    let registers =
-        if simulation.world.history().iter().any(|operation| operation.is_strong) { REGISTERS } else { 0 };
+    let registers = last_registers(simulation.world.history());
     let plan = ClientPlan { strong, ..plan(&nodes, began) };
     simulation.world.employ(plan.clone());
-    if registers > 0 {
-        let mix = Mix { getset: 1, ..Mix::default() };
-        simulation.world.employ(ClientPlan {
-            keys: REGISTERS as u64,
-            tags: simulation.world.scenario().clients[0].tags,
-            choice: Choice::Sequential,
-            mix,
-            ..plan
-        });
+    if !registers.is_empty() {
+        let script =
+            Script::new(registers.iter().zip(0..).map(|(key, rank)| changes(key, rank, &plan)).collect());
+        simulation.world.employ(ClientPlan { count: registers.len() as u32, script, ..plan });
     }
     let (mut unserved, mut changed): (SortedSet<(usize, bool)>, SortedSet<Bytes>) = Default::default();
     let mut until = began;
@@ -75,7 +69,7 @@ fn serve(simulation: &mut Simulation) -> Check {
                 false => unserved.remove(&(operation.node as usize - 1, operation.is_write())),
             };
         }
-        if unserved.is_empty() && changed.len() >= registers {
+        if unserved.is_empty() && changed.len() >= registers.len() {
             break;
         }
     }
@@ -103,6 +97,37 @@ fn serve(simulation: &mut Simulation) -> Check {
         .for_each(|it| findings.add(|| it.clone()));
     findings
         .conclude("service", format!("{} nodes each served a read and a write after recovery", nodes.len()))
+}
+
+/// Returns the strong keys that the clients have used last. A fault is most likely to have left these stuck.
+fn last_registers(history: &[Operation]) -> SortedSet<Bytes> {
+    let mut keys = SortedSet::new();
+    for operation in history.iter().rev().filter(|operation| operation.is_strong) {
+        if keys.insert(operation.key.clone()) && keys.len() == REGISTERS {
+            break;
+        }
+    }
+    keys
+}
+
+/// Returns changes to `key` at growing intervals, through the plan's nodes in turn. The key's `rank` staggers them,
+/// because a node may admit only one operation at a time.
+fn changes(key: &Bytes, rank: usize, plan: &ClientPlan) -> Vec<Listed> {
+    let ticks = (0..).map(|turn| REGISTERS * turn * turn + rank * (2 * turn + 1));
+    let times =
+        ticks.map(|ticks| plan.start + LOOK_EVERY.saturating_mul(ticks as u64).divided(REGISTERS as u64));
+    let times = times.take_while(|&at| at < plan.stop);
+    let change = |(at, &node)| Listed {
+        at,
+        node,
+        retries: Vec::new(),
+        kind: Kind::GetSet,
+        key: key.clone(),
+        value: None,
+        context: Carried::Nothing,
+        expires: None,
+    };
+    times.zip(plan.nodes.iter().cycle().skip(rank)).map(change).collect()
 }
 
 /// Returns a remark on the last of the `attempts` that has ended, or an empty string.

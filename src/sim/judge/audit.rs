@@ -38,6 +38,7 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
+use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::promise::Promise;
@@ -57,6 +58,7 @@ const BROKEN_MAX: u32 = 8;
 /// The promises made since the last audit, and the findings of all audits.
 #[derive(Clone, Debug, Hash)]
 pub struct Audit {
+    changes_layout: bool,
     /// The promises made since the last audit. Clones share this list until one of them adds a promise.
     promises: Arc<Vec<Promise>>,
     moments: Stream,
@@ -64,19 +66,23 @@ pub struct Audit {
     /// The number of promises that were already broken when they were made.
     broken: u32,
     is_stopped: bool,
+    /// When a node last renumbered its writes.
+    renumbered: Option<Instant>,
     audits: u64,
     audited: u64,
     findings: Findings,
 }
 
 impl Audit {
-    pub fn new(seed: u64) -> Audit {
+    pub fn new(seed: u64, changes_layout: bool) -> Audit {
         Audit {
+            changes_layout,
             promises: Arc::default(),
             moments: Stream::new(seed, "judge.audit", 0),
             next: Instant::ZERO,
             broken: 0,
             is_stopped: false,
+            renumbered: None,
             audits: 0,
             audited: 0,
             findings: Findings::default(),
@@ -151,12 +157,17 @@ impl Audit {
     /// Disables all further audits.
     pub fn stop(&mut self) {
         self.is_stopped = true;
-        self.forget_promises();
+        self.promises = Arc::default();
     }
 
-    /// Discards the promises made since the last audit, for example because their writes have been renumbered.
-    pub fn forget_promises(&mut self) {
-        self.promises = Arc::default();
+    /// Discards the promises made since the last audit, because their writes may now have other dots.
+    pub fn note_renumbering(&mut self, now: Instant) {
+        (self.promises, self.renumbered) = (Arc::default(), Some(now));
+    }
+
+    /// Returns whether all copies of a write that began at `start` still have its dot.
+    pub fn can_follow(&self, start: Instant) -> bool {
+        self.renumbered < Some(start)
     }
 
     /// Audits the promises made since the last audit.
@@ -188,7 +199,10 @@ impl Audit {
                 let copies = remains.iter_mut().enumerate().map(|(host, (harmed, remains))| {
                     let copy = remains.as_mut().and_then(|remains| DiskCopy::on(remains, key, &hinted));
                     let is_replica = is_replica(host, key, hosts);
-                    DiskCopy { is_harmed: *harmed, is_replica, ..copy.unwrap_or_default() }
+                    // Damage excuses only a disk that could have held the write.
+                    let is_harmed = *harmed
+                        && (self.changes_layout || !hinted.is_empty() || was_replica(host, key, hosts));
+                    DiskCopy { is_harmed, is_replica, ..copy.unwrap_or_default() }
                 });
                 copies.collect()
             });
@@ -253,6 +267,12 @@ fn is_replica(host: usize, key: &Bytes, hosts: &[Host]) -> bool {
     nodes.flat_map(|node| node.replicas(key)).any(|&replica| host_of(replica) == Some(host))
 }
 
+/// Like [`is_replica`], but also asks the nodes that are down.
+fn was_replica(host: usize, key: &Bytes, hosts: &[Host]) -> bool {
+    let placements = hosts.iter().filter_map(|host| host.placement.as_ref());
+    placements.flat_map(|it| it.replicas(slot_of(key))).any(|&replica| host_of(replica) == Some(host))
+}
+
 /// What one disk holds for a key.
 #[derive(Clone, Default)]
 struct DiskCopy {
@@ -296,6 +316,7 @@ mod tests {
     use crate::disk::{Disk, SyncTarget};
     use crate::node::outbox::Outbox;
     use crate::sim::drive::simulation::Simulation;
+    use crate::sim::judge::acknowledgement::replicas_for;
     use crate::sim::scenario::Scenario;
     use crate::sim::world::observation::Observation;
 
@@ -320,6 +341,24 @@ mod tests {
         audit.audit(hosts, now);
         let check = audit.check();
         assert!(!check.ok && check.detail.contains("would leave it on 0"), "{check:?}");
+    }
+
+    #[test]
+    fn a_damaged_disk_stands_in_only_for_the_keys_of_its_node() {
+        let text = "[cluster]\nnodes = 5\nconsistency = 'quorum'\n[run]\nduration = '4s'\n\
+                    [clients]\ncount = 1\nstart = '2s'\nmix = { put = 1 }";
+        let mut simulation = Simulation::new(Arc::new(Scenario::read(text, "five").expect("a scenario")), 1);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(3));
+        let kept = simulation.judge.audit().promises.first().expect("the client has written").clone();
+        let dot = Dot { counter: kept.dot.counter + 1000, ..kept.dot };
+        let is_excused = |host: &usize| {
+            let (mut audit, mut hosts) = (Audit::new(1, false), simulation.world.hosts().to_vec());
+            hosts[*host].harmed = true;
+            audit.promise(Promise { dot, disks: 1, places: Default::default(), ..kept.clone() });
+            audit.audit(&hosts, simulation.world.now());
+            audit.check().ok
+        };
+        assert_eq!((0..5).filter(is_excused).count(), 3);
     }
 
     /// A shutdown is not clean if the node was killed, or if its log was synced but has no end frame.
@@ -364,13 +403,13 @@ mod tests {
                 let replicas =
                     world.observations().iter().rev().find_map(|observation| match observation {
                         Observation::Acknowledged { operation, .. } => {
-                            Some(crate::sim::judge::replicas_for(world, &world.history()[*operation]))
+                            Some(replicas_for(world, &world.history()[*operation]))
                         }
                         _ => None,
                     })?;
                 let made = judge.audit.promises.last()?;
                 let ask = |disks| {
-                    let (mut audit, mut stable) = (Audit::new(1), judge.stable.clone());
+                    let (mut audit, mut stable) = (Audit::new(1, false), judge.stable.clone());
                     let promise = Promise { disks, ..made.clone() };
                     audit.acknowledged(&promise, replicas, world.hosts(), &mut stable, world.now());
                     audit.check()
@@ -383,7 +422,7 @@ mod tests {
         assert!(broken.detail.contains("was promised on 3 disks"), "{broken:?}");
 
         simulation.run_until(simulation.world.now() + Duration::from_secs(1));
-        let mut later = Audit::new(1);
+        let mut later = Audit::new(1, false);
         later.promise(Promise { disks: 3, ..made });
         later.audit(simulation.world.hosts(), simulation.world.now());
         assert!(later.check().ok, "{:?}", later.check());

@@ -29,6 +29,7 @@ use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::observation::Observation;
+use crate::sim::world::operation::Operation;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Endurance {
@@ -105,7 +106,10 @@ impl Endurance {
     }
 
     fn examine_requests(&mut self, world: &World) {
-        while let Some(operation) = world.history().get(self.examined).filter(|it| it.end.is_some()) {
+        // An operation that its client has given up never gets an end.
+        let is_over =
+            |it: &&Operation| it.end.is_some() || world.now() > it.start + world.plan_of(it).timeout;
+        while let Some(operation) = world.history().get(self.examined).filter(is_over) {
             self.examined += 1;
             if operation.start < self.changed + self.grace {
                 continue;

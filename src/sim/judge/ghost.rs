@@ -18,7 +18,7 @@ use std::borrow::Cow;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
@@ -28,6 +28,7 @@ use crate::node::config::{Config, HINT_AGE_MAX};
 use crate::node::limits::Limits;
 use crate::repair::hint::weight_of;
 use crate::ring::placement::Placement;
+use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, Remains};
@@ -77,6 +78,8 @@ pub struct Ghost {
     successions: SortedMap<usize, usize>,
     /// The indices of the harms that a rebuild undoes, and how the node noticed each of them.
     old_copies: SortedMap<usize, Option<Noticed>>,
+    /// The indices of the harms that can affect the registers of only some slots, and those slots.
+    confined: SortedMap<usize, SlotSet>,
     /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
     bad_disks: SortedSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
@@ -155,6 +158,14 @@ impl Ghost {
     /// Records that the latest harm replaced a disk with an old copy, and that other replicas have the lost data.
     pub fn note_old_copy(&mut self) {
         self.old_copies.extend(self.harms.len().checked_sub(1).map(|latest| (latest, None)));
+    }
+
+    /// Records that the node of the latest harm only ever votes on the registers in `slots`.
+    pub fn confine(&mut self, slots: impl Iterator<Item = Slot>) {
+        if let Some(latest) = self.harms.len().checked_sub(1) {
+            let confined = self.confined.entry(latest).or_default();
+            slots.for_each(|slot| confined.insert(slot));
+        }
     }
 
     /// Records that `node` has stopped serving reads until it has rebuilt its data.
@@ -320,7 +331,12 @@ impl Ghost {
             let noticed = self.old_copies.get(&harm).and_then(Option::as_ref);
             noticed.is_some_and(|it| it.at < operation.start && !it.registers.contains(&operation.key))
         };
-        let losses = self.harms.iter().enumerate().filter(|&(index, harm)| harm.forgets && !is_undone(index));
+        let is_spared = |harm: usize| {
+            operation.is_strong
+                && self.confined.get(&harm).is_some_and(|it| !it.contains(slot_of(&operation.key)))
+        };
+        let losses = self.harms.iter().enumerate();
+        let losses = losses.filter(|&(index, harm)| harm.forgets && !is_undone(index) && !is_spared(index));
         let losses = losses.map(|(_, harm)| harm.at).chain(self.foundings.get(1).copied());
         losses.chain(forgotten).any(|since| since <= end)
     }
@@ -663,6 +679,19 @@ mod tests {
         assert!(harmed(end, false, "k").excuses(&read) && harmed(end, true, "other").excuses(&read));
         assert!(!harmed(end, false, "other").excuses(&read));
         assert!(!harmed(end + 1, true, "k").excuses(&read));
+    }
+
+    #[test]
+    fn a_confined_loss_excuses_only_the_registers_in_its_slots() {
+        let read = Operation { is_strong: true, ..Sample::default().read().clone() };
+        let excuses = |slot| {
+            let mut ghost = Ghost::default();
+            ghost.note(Harm { at: Instant::ZERO, node: 0, forgets: true }, Losses::default());
+            ghost.confine([slot].into_iter());
+            ghost.excuses(&read)
+        };
+        let own = slot_of(&read.key);
+        assert_eq!([own, Slot(own.0 ^ 1)].map(excuses), [true, false]);
     }
 
     #[test]

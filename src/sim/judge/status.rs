@@ -37,7 +37,7 @@ fn error_of(look: Look, own: &Host, world: &World) -> Option<String> {
     for member in &status.members {
         let error = match running(member.node) {
             None => (member.state == Reachability::Up).then_some("is up"),
-            Some(host) => error_about(member, host, placement).filter(|_| !is_changing),
+            Some(host) => error_about(member, host, placement, world).filter(|_| !is_changing),
         };
         if let Some(error) = error {
             return Some(format!("wrongly says that {} {error}", member.node));
@@ -77,7 +77,15 @@ fn count_slots(placement: &Placement, matches: impl Fn(NodeId) -> bool) -> u32 {
     runs.map(|run| run.len() as u32).sum()
 }
 
-fn error_about(member: &MemberStatus, host: &Host, placement: &Placement) -> Option<&'static str> {
+fn error_about(
+    member: &MemberStatus,
+    host: &Host,
+    placement: &Placement,
+    world: &World,
+) -> Option<&'static str> {
+    // Expiry causes writes even without clients. Two slow syncs can make one late, that is, take a quarter of the
+    // timeout.
+    let has_fast_disk = world.scenario().disk.sync_max < host.config().consistency.timeout.divided(8);
     let slots =
         placement.layout().member(member.node).map(|_| count_slots(placement, |it| it == member.node));
     first_true([
@@ -86,7 +94,7 @@ fn error_about(member: &MemberStatus, host: &Host, placement: &Placement) -> Opt
         (member.site != *host.site(), "is at another site"),
         (member.slots != slots, "has another number of slots"),
         (member.has_broken_link, "has a broken link"),
-        (member.stores_late, "is slow to store writes"),
+        (member.stores_late && has_fast_disk, "is slow to store writes"),
         (member.lacks_layout, "lacks the layout"),
         (member.keeps_hints != host.node.as_ref().is_some_and(|it| it.hints() > 0), "has hints, or has none"),
         (member.is_fetching || member.standing.transfer.is_some(), "is fetching data"),

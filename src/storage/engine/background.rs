@@ -50,9 +50,10 @@ impl Engine {
         self.manifest_scrub = ManifestScrub::Damaged;
     }
 
-    /// Returns whether a recovery would find all durable writes.
+    /// Returns whether a recovery would find all durable writes and edits. After a clean stop, it demands both.
     fn is_recoverable(&self, disk: &mut dyn Disk) -> bool {
-        matches!(recovery::examine(disk), Ok(Some(found)) if found.end >= self.durable())
+        let found = recovery::examine(disk).ok().flatten();
+        found.is_some_and(|found| found.end >= self.durable() && found.edits >= self.manifest.durable())
     }
 
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one

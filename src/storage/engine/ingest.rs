@@ -132,6 +132,11 @@ impl Engine {
         !self.has_unpinned
     }
 
+    /// Returns whether damage to the end of the manifest could undo a completed ingestion unnoticed.
+    pub fn has_unpinned(&self) -> bool {
+        self.has_unpinned
+    }
+
     /// Returns whether an ingestion is in progress. One that ends during [`Engine::synced`] has succeeded; one that
     /// ends during [`Engine::job_done`] has failed and left the store unchanged.
     pub fn is_ingesting(&self) -> bool {

@@ -65,6 +65,8 @@ pub struct Question {
     /// The progress of a query that only needs to catch up.
     quorum: Option<Quorum>,
     pub is_parked: bool,
+    /// For a parked edit, another edit's query that has made this node catch up as far as this edit requires.
+    informed_by: Option<OpId>,
 }
 
 /// The replicas whose copies this node has merged, including itself, and the condition that they must meet.
@@ -165,7 +167,12 @@ pub fn first_quorum(
         && has_usable_peer(route, ctx)
         && is_fragile(request, replica, ctx);
     // The write that this node has missed may have had a higher W.
-    must.then(|| write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx))?
+    must.then(|| majority(route, consistency, ctx))?
+}
+
+/// Returns the quorum for a query that needs a majority of the copies, whatever the write's own W.
+pub fn majority(route: &Route, consistency: &Consistency, ctx: &Context) -> Option<Quorum> {
+    write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx)
 }
 
 /// Returns whether a stale copy would spoil the write for good. That includes an edit that would discard expired data,
@@ -216,12 +223,13 @@ impl Question {
             floor: 0,
             quorum: None,
             is_parked: false,
+            informed_by: None,
         }
     }
 
     fn learned(&self) -> Learned {
         if self.is_parked {
-            return Learned::Moved;
+            return self.informed_by.map_or(Learned::Moved, Learned::Latest);
         }
         let Some(quorum) = &self.quorum else {
             let is_certain = self.is_complete && self.waits_for.is_empty();
@@ -347,6 +355,11 @@ impl Questions {
         let op = question.op;
         self.0.insert(op, Question { is_parked: true, ..question });
         op
+    }
+
+    /// Records that a parked edit needs no query of its own, because `query` has been answered.
+    pub fn inform(&mut self, op: OpId, query: OpId) {
+        self.0.get_mut(&op).into_iter().for_each(|question| question.informed_by = Some(query));
     }
 
     /// Lets a parked edit proceed after `delay`.

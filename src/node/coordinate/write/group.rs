@@ -103,6 +103,25 @@ impl Groups {
         })
     }
 
+    /// Tells the next parked edits that the `leader`'s `query` covers them. Those that do not join its write, for
+    /// example because the key is full, would otherwise each fetch the whole key.
+    pub fn inform(
+        &self,
+        query: OpId,
+        (leader, shared): (&Request, &Consistency),
+        route: &Route,
+        questions: &mut Questions,
+        ctx: &Context,
+    ) {
+        let Some(edits) = self.get(&leader.key, shared) else { return };
+        let parked = edits.parked.iter().filter_map(|&op| questions.get(op));
+        let covered = parked
+            .take(ctx.config.limits.edits_grouped)
+            .filter(|edit| edit.zone == *route.zone && covers(query, (leader, shared), edit));
+        let covered: Vec<OpId> = covered.map(|edit| edit.op).collect();
+        covered.into_iter().for_each(|op| questions.inform(op, query));
+    }
+
     /// Returns the parked edits that may share the write for `leader`, which starts now.
     pub fn followers<'a>(
         &self,
@@ -114,12 +133,8 @@ impl Groups {
     ) -> Vec<&'a Question> {
         let Some(edits) = self.get(&leader.key, shared) else { return Vec::new() };
         let (timeout, deadline) = (shared.timeout, ctx.now.mono + shared.timeout);
-        // Any other query may have given up on the replicas sooner than a removal would.
-        let was_patient = !shared.sloppy || leader.command.needs_latest();
-        // The answers to the leader's query are recent enough only for edits that had arrived before it.
         let is_informed = |edit: &Question| {
-            matches!(learned, Some(Learned::Latest(query)) if edit.op < query)
-                && (was_patient || !edit.request.command.needs_latest())
+            matches!(learned, Some(Learned::Latest(query)) if covers(query, (leader, shared), edit))
                 || must_catch_up(&edit.request.command, route, shared, ctx).is_none()
         };
         // Only the write for an increment collects the other nodes' counts.
@@ -153,6 +168,14 @@ impl Groups {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Returns whether the answers to the `leader`'s `query` suffice for `edit`. They are recent enough only for an edit
+/// that had arrived before the query.
+fn covers(query: OpId, (leader, shared): (&Request, &Consistency), edit: &Question) -> bool {
+    // Any other query may have given up on the replicas sooner than a removal would.
+    let was_patient = !shared.sloppy || leader.command.needs_latest();
+    edit.op < query && (was_patient || !edit.request.command.needs_latest())
 }
 
 fn last_edit(request: &Request) -> Option<&Edit> {

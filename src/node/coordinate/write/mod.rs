@@ -15,6 +15,7 @@ mod hint_budget;
 pub mod number;
 mod recipients;
 pub mod state;
+mod twins;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -42,6 +43,7 @@ use crate::node::coordinate::write::recipients::{
     ask_all_keepers, ask_keepers_again, keep_hint, pass_over, spread, stand_in_for,
 };
 use crate::node::coordinate::write::state::{Rider, Source, WriteKind, WriteOp};
+use crate::node::coordinate::write::twins::Twins;
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::latency::Access;
@@ -60,6 +62,7 @@ pub struct Writes {
     pub(super) answered: Answered,
     questions: Questions,
     groups: Groups,
+    twins: Twins,
 }
 
 impl Writes {
@@ -115,12 +118,18 @@ impl Writes {
             Some(Learned::Latest(_) | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
         };
         if learned.is_none()
-            && let quorum @ Some(_) = ask::first_quorum(request, route, consistency, replica, ctx)
+            && let quorum @ Some(_) =
+                ask::first_quorum(request, route, consistency, replica, ctx).or_else(|| {
+                    self.twins.take(request, consistency).then(|| ask::majority(route, consistency, ctx))?
+                })
             && let Some(bytes) = can_catch_up(request, replica, ctx)?
         {
             let op = self.questions.ask(asker, route, request, consistency, quorum, ctx);
             self.groups.note(op, (request, consistency), bytes, ctx);
             return Ok(());
+        }
+        if let Some(Learned::Latest(query)) = learned {
+            self.groups.inform(query, (request, consistency), route, &mut self.questions, ctx);
         }
         let followers = self.groups.followers((request, consistency), learned, route, &self.questions, ctx);
         let (ops, followers): (Vec<OpId>, Vec<&Request>) =
@@ -128,17 +137,7 @@ impl Writes {
         let Some((mut numbered, position)) =
             number_and_store(request, &followers, route, certainty, swept, replica, ctx)?
         else {
-            if replica.store.engine.is_full() {
-                // This node would be unable to store the other replicas' answers, so there is no point in querying
-                // them.
-                return Err(Rejection::DiskFull);
-            }
-            if replica.store.engine.is_behind() {
-                // The write is rejected before the query, while it can still be passed on.
-                return Err(Rejection::Overloaded);
-            }
-            self.questions.ask(asker, route, request, consistency, None, ctx);
-            return Ok(());
+            return self.ask_for_own_writes(asker, route, request, consistency, replica, ctx);
         };
         let actor = numbered.dot.actor;
         let is_foreign = numbered.again && actor.node != ctx.me();
@@ -153,6 +152,28 @@ impl Writes {
         if counting(consistency).least == Ack::InMemory {
             self.on_stored(op, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
         }
+        Ok(())
+    }
+
+    /// Queries the other replicas before a write, because this node may be missing its own earlier writes to the key.
+    fn ask_for_own_writes(
+        &mut self,
+        asker: Asker,
+        route: &Route,
+        request: &Request,
+        consistency: &Consistency,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Result<(), Rejection> {
+        if replica.store.engine.is_full() {
+            // This node would be unable to store the other replicas' answers, so there is no point in querying them.
+            return Err(Rejection::DiskFull);
+        }
+        if replica.store.engine.is_behind() {
+            // The write is rejected before the query, while it can still be passed on.
+            return Err(Rejection::Overloaded);
+        }
+        self.questions.ask(asker, route, request, consistency, None, ctx);
         Ok(())
     }
 
@@ -218,22 +239,24 @@ impl Writes {
     }
 
     /// Resumes a write that was waiting for answers from the other replicas. Returns a client's write if its slot has
-    /// moved away or become incomplete in the meantime. A peer that forwarded a write tries again by itself.
+    /// moved away or become incomplete in the meantime, or if the disk can no longer take it. A peer that forwarded a
+    /// write tries again by itself.
     fn resume(
         &mut self,
         (question, learned): (Question, Learned),
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<HandedBack> {
-        let Question { op, asker, mut request, mut consistency, zone, started, deadline, is_parked, .. } =
-            question;
+        let Question { op, asker, mut request, mut consistency, zone, started, deadline, .. } = question;
         // After a long query, the write's own timeout is too short to count as a sign of congestion.
         ctx.note_delay(started);
         consistency.timeout = deadline.since(ctx.now.mono);
         let slot = slot_of(&request.key);
         let placement = ctx.placement;
-        let can_coordinate =
-            replica.is_complete_for(&request.key, ctx) && !(is_parked && obstacle(replica).is_some());
+        // A delete may succeed on a disk that takes nothing else, so it would only repeat its query.
+        let is_blocked = replica.is_backlogged(ctx.me(), ctx)
+            || !matches!(request.command, Command::Delete { .. }) && obstacle(replica).is_some();
+        let can_coordinate = replica.is_complete_for(&request.key, ctx) && !is_blocked;
         let begun = match placement {
             None => Err(Rejection::Forming),
             // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
@@ -408,6 +431,7 @@ impl Writes {
                 {
                     write.forgetful.push(node);
                 }
+                beside.into_iter().for_each(|beside| self.twins.note(&write.key, &write.siblings, beside));
                 write.note_beside(beside);
                 write.count(node, ack, ctx);
                 write.release_hints(op, ack, ctx);

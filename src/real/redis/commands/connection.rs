@@ -68,8 +68,8 @@ pub const TABLE: &[Spec] = &[
 fn watch(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     Ok(Action::Watch(match args.iter().find(|key| !strong.cover(key)) {
         Some(key) => Err(format!(
-            "UNSUPPORTED WATCH needs a key that begins with {strong}, not '{}': all nodes accept writes to other keys, \
-             so two clients could both succeed",
+            "UNSUPPORTED WATCH needs a key that begins with {strong}, not '{}', and it can hold only a string: \
+             all nodes accept writes to other keys, so two clients could both succeed",
             quoted(key)
         )),
         None if args.iter().any(|key| key.len() > KEY_MAX) => {

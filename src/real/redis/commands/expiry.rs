@@ -30,7 +30,7 @@ const CLOCK: &str = "The responding node's clock determines whether a key has ex
 
 pub const TABLE: &[Spec] = &[
     Spec::new("EXPIRE", -3, "write fast", ONE, expire_in).but(CLOCK),
-    Spec::new("PEXPIRE", -3, "write fast", ONE, |args| expire(args, MILLIS, "pexpire")).but(CLOCK),
+    Spec::new("PEXPIRE", -3, "write fast", ONE, expire_in_millis).but(CLOCK),
     Spec::new("EXPIREAT", -3, "write fast", ONE, |args| expire(args, SECONDS_AT, "expireat")).but(CLOCK),
     Spec::new("PEXPIREAT", -3, "write fast", ONE, |args| expire(args, MILLIS_AT, "pexpireat")).but(CLOCK),
     Spec::new("TTL", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], |until| seconds(rest(until))))),
@@ -106,6 +106,11 @@ impl Conditions {
 /// Implements `EXPIRE`.
 pub(super) fn expire_in(args: &[&[u8]]) -> Result<Action, String> {
     expire(args, SECONDS, "expire")
+}
+
+/// Implements `PEXPIRE`.
+pub(super) fn expire_in_millis(args: &[&[u8]]) -> Result<Action, String> {
+    expire(args, MILLIS, "pexpire")
 }
 
 fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {

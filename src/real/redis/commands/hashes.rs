@@ -32,6 +32,9 @@ type Fields = Vec<(Bytes, Leaf)>;
 /// old total into a new hash, where clients of other nodes could build on it.
 const IMMINENT_MILLIS: i64 = 50;
 
+const NO_LIFETIME: &str =
+    "Fields have no expiry times of their own, so the result is -1, or -2 for a missing field.";
+
 pub const TABLE: &[Spec] = &[
     Spec::new("HSET", -4, "write denyoom fast", ONE, |args| hset("hset", Shape::Result, args)).but(BOTH),
     Spec::new("HMSET", -4, "write denyoom fast", ONE, |args| hset("hmset", Shape::Set, args)),
@@ -63,6 +66,11 @@ pub const TABLE: &[Spec] = &[
          numeric limits, see `INCRBYFLOAT`.",
     ),
     Spec::new("HRANDFIELD", -2, "readonly", ONE, hrandfield),
+    Spec::new("HTTL", -5, "readonly fast", ONE, field_lifetimes).but(NO_LIFETIME),
+    Spec::new("HPTTL", -5, "readonly fast", ONE, field_lifetimes).but(NO_LIFETIME),
+    Spec::new("HEXPIRETIME", -5, "readonly fast", ONE, field_lifetimes).but(NO_LIFETIME),
+    Spec::new("HPEXPIRETIME", -5, "readonly fast", ONE, field_lifetimes).but(NO_LIFETIME),
+    Spec::new("HPERSIST", -5, "write fast", ONE, field_lifetimes).but(NO_LIFETIME),
 ];
 
 fn show_map(key: &[u8], show: impl Fn(Fields) -> Result<Value, String> + Send + Sync + 'static) -> Action {
@@ -119,6 +127,25 @@ fn hexists(args: &[&[u8]]) -> Result<Action, String> {
     let name = Bytes::new(args[1]);
     let exists = move |fields: Fields| fields.iter().any(|(field, _)| *field == name);
     Ok(show_map(args[0], move |fields| Ok(Value::Integer(exists(fields).into()))))
+}
+
+/// Answers a question about the expiry times of fields. Object mappers ask it before they overwrite a hash.
+fn field_lifetimes(args: &[&[u8]]) -> Result<Action, String> {
+    if !is(args[1], "FIELDS") {
+        return Err("ERR Mandatory argument FIELDS is missing or not at the right position".to_owned());
+    }
+    let names = owned(&args[3..]);
+    match integer(args[2]) {
+        Ok(count) if count == names.len() as i64 => {}
+        Ok(1..) => return Err("ERR The `numfields` parameter must match the number of arguments".to_owned()),
+        _ => return Err("ERR Number of fields must be a positive integer".to_owned()),
+    }
+    Ok(show_map(args[0], move |fields| {
+        let exists = |name| fields.binary_search_by(|(field, _)| field.cmp(name)).is_ok();
+        Ok(Value::Array(
+            names.iter().map(|name| Value::Integer(if exists(name) { -1 } else { -2 })).collect(),
+        ))
+    }))
 }
 
 fn hstrlen(args: &[&[u8]]) -> Result<Action, String> {

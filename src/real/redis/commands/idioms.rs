@@ -6,18 +6,23 @@ use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::real::redis::commands::expiry::expire_in;
+use crate::real::redis::commands::expiry::{expire_in, expire_in_millis};
 use crate::real::redis::commands::hashes::hset;
 use crate::real::redis::commands::numbers::count;
 use crate::real::redis::handle::Handle;
 use crate::real::redis::perform::perform;
 use crate::real::redis::resp::Value;
+use crate::real::redis::script::scripts::sha1_hex;
 use crate::real::redis::shape::Shape;
 use crate::real::redis::word::integer;
 
 const INCREMENT: &str = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
 const INCREMENT_EXISTING: &str = "local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then \
                                   return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end";
+/// `cashews` sends this script by its hash, so the white space matters.
+const INCREMENT_EXPIRING: &str = " local current_count = redis.call(\"INCRBY\", KEYS[1], ARGV[1]) \
+                                  if current_count == 1 then     redis.call(\"PEXPIRE\", KEYS[1], ARGV[2]) end \
+                                  return current_count ";
 /// The index of the argument that holds a cache entry's lifetime in seconds, or -1.
 const LIFETIME: usize = 2;
 /// An entry's first argument is -1 or an absolute expiry time in .NET ticks. This is the start of 1970.
@@ -31,6 +36,9 @@ pub enum Idiom {
     /// An increment by `django-redis`. If it is refused, the library silently falls back to `GET` and `SET`, which lose
     /// concurrent increments.
     Increment { by: Bytes, must_exist: bool },
+    /// An increment by `cashews` that starts a period of `millis`. If it is refused, the library's rate limits silently
+    /// let every call pass.
+    Tally { by: Bytes, millis: Bytes },
     /// An entry of ASP.NET Core's distributed cache: a hash with an optional lifetime. The library's later versions
     /// send the same commands without a script.
     Entry { pairs: Vec<Bytes>, lifetime: Bytes },
@@ -44,6 +52,9 @@ impl Idiom {
             [by] if is(INCREMENT) || is(INCREMENT_EXISTING) => {
                 Some(Idiom::Increment { by: by.clone(), must_exist: is(INCREMENT_EXISTING) })
             }
+            [by, millis] if is(INCREMENT_EXPIRING) => {
+                Some(Idiom::Tally { by: by.clone(), millis: millis.clone() })
+            }
             _ if fit_an_entry(args) => entry(&without_spaces(code), args),
             _ => None,
         }
@@ -54,6 +65,19 @@ impl Idiom {
         match self {
             Idiom::Increment { must_exist: true, .. } if !node.read(key).await?.exists() => Ok(Value::Null),
             Idiom::Increment { by, .. } => Ok(perform(count(key, integer(&by)?), node).await),
+            Idiom::Tally { by, millis } => {
+                // The script sets the time only at a total of 1, which concurrent first increments can skip.
+                let by = integer(&by)?;
+                let is_first = by == 1 && !node.read(key).await?.exists();
+                let total = perform(count(key, by), node).await;
+                if !matches!(total, Value::Integer(total) if total == 1 || is_first) {
+                    return Ok(total);
+                }
+                match perform(expire_in_millis(&[key, &millis, b"NX"])?, node).await {
+                    error @ Value::Error(_) => Ok(error),
+                    _ => Ok(total),
+                }
+            }
             Idiom::Entry { pairs, lifetime } => {
                 let words: Vec<&[u8]> = [key].into_iter().chain(&pairs).map(|word| &**word).collect();
                 let mut steps = vec![hset("hset", Shape::Set, &words)?];
@@ -71,9 +95,14 @@ impl Idiom {
     }
 }
 
-/// Returns whether a script with these arguments may turn out to write a cache entry. The test is narrow, because
-/// `EVALSHA` refuses such a script too late to abort a transaction.
-pub fn fit_an_entry(args: &[Bytes]) -> bool {
+/// Returns whether the script with this hash may turn out to be an idiom. The test is narrow, because `EVALSHA` refuses
+/// such a script too late to abort a transaction.
+pub fn may_be_idiom(hash: &[u8], args: &[Bytes]) -> bool {
+    fit_an_entry(args) || hash.eq_ignore_ascii_case(sha1_hex(INCREMENT_EXPIRING.as_bytes()).as_bytes())
+}
+
+/// Returns whether these could be the arguments of a script that writes a cache entry.
+fn fit_an_entry(args: &[Bytes]) -> bool {
     args.len() > LIFETIME + 1
         && integer(&args[0]).is_ok_and(|end| end == -1 || end >= TICKS_MIN)
         && integer(&args[LIFETIME]).is_ok()

@@ -8,7 +8,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
 use crate::real::redis::change::change;
-use crate::real::redis::commands::idioms::{Idiom, fit_an_entry};
+use crate::real::redis::commands::idioms::{Idiom, may_be_idiom};
 use crate::real::redis::commands::{owned, wrong_number};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
@@ -36,7 +36,7 @@ pub const TABLE: &[Spec] = &[
     Spec::strong("EVALSHA", -3, "write noscript movablekeys", NONE, |args, strong| {
         let hash = Bytes::new(args[0]);
         let find = move |node: &Handle| node.server.scripts.find(&hash).ok_or_else(|| MISSING.to_owned());
-        run(&args[1..], strong, fit_an_entry, find)
+        run(&args[1..], strong, |words| may_be_idiom(args[0], words), find)
     })
     .differs(ONE_KEY),
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
@@ -100,7 +100,7 @@ pub async fn apply(node: &Handle, words: &[Bytes], copy: OneKey) -> Result<(Valu
 const MISSING: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const TOO_FEW: &str = "ERR Number of keys can't be greater than number of args";
 const SEVERAL: &str = "UNSUPPORTED a script can use exactly one key, because each key has its own replicas: send \
-                       the commands without a script, or keep the data in one key";
+                       the commands without a script, or keep the data in one key and pass it as KEYS[1]";
 
 fn script(args: &[&[u8]]) -> Result<Action, String> {
     let (verb, args) = (upper(args[0]), owned(&args[1..]));

@@ -24,8 +24,8 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is};
 use crate::real::redis::{chance, reply};
 
-/// The maximum number of attempts per `SPOP`. The command retries if another client has already removed a chosen
-/// member.
+/// `SPOP` retries if another client has already removed a chosen member. It gives up after this many attempts in a row
+/// that have removed nothing.
 const ATTEMPTS: usize = 4;
 /// The number of writes into which `SPOP` divides the removal of many members.
 const REMOVALS: usize = 10;
@@ -55,8 +55,8 @@ pub const TABLE: &[Spec] = &[
     Spec::new("SPOP", -2, "write fast", ONE, spop).but(
         "Concurrent clients on different nodes can get the same member, more often with a count above 10. If a \
          later step fails, the reply is short. If that step's outcome is unknown, the reply includes members that \
-         may still be in the set. If other clients take the chosen members first four times in a row, the command \
-         fails with `OVERLOADED`.",
+         may still be in the set. If other clients take the chosen members first four times in a row, the reply is \
+         short too, or `OVERLOADED` if it would be empty.",
     ),
     Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
         "The member is briefly in both sets. If two nodes move it at once, it can end up in both targets, \
@@ -125,9 +125,9 @@ fn spop(args: &[&[u8]]) -> Result<Action, String> {
 /// Removes up to `count` random members and returns them. A write that removes nothing contributes nothing to the
 /// result, because another client has taken its members.
 async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, String> {
-    let (mut taken, mut together) = (Vec::new(), EDITS_MAX);
-    for _ in 0..ATTEMPTS {
-        let missing = count - taken.len() as i64;
+    let (mut taken, mut together, mut fruitless) = (Vec::new(), EDITS_MAX, 0);
+    while fruitless < ATTEMPTS {
+        let (before, missing) = (taken.len(), count - taken.len() as i64);
         let chosen = match node.read(key).await.and_then(Held::set) {
             Ok(members) => chance::pick(members, missing),
             Err(_) if !taken.is_empty() => break,
@@ -136,6 +136,7 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
         if chosen.is_empty() {
             return Ok(taken);
         }
+        let mut is_exhausted = (chosen.len() as i64) < missing;
         // Each removal rewrites the set, but only the removal of a single member shows whether another client took it.
         for members in chosen.chunks(chosen.len().div_ceil(REMOVALS).min(together)) {
             let edits = members.iter().map(|member| edit(None, Update::TakeOut(member.clone()))).collect();
@@ -143,7 +144,7 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
                 Outcome::Written { result, .. } => {
                     taken.extend_from_slice(if result > 0 { members } else { &[] });
                     if members.len() > 1 && result < members.len() as i64 {
-                        together = 1;
+                        (together, is_exhausted) = (1, false);
                         break;
                     }
                 }
@@ -153,9 +154,12 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
                 _ => return Ok(taken),
             }
         }
-        if taken.len() as i64 >= count {
+        // Clients take a short reply to mean that the set was empty. Members added since the read must not prolong the
+        // command, though.
+        if taken.len() as i64 >= count || is_exhausted && !taken.is_empty() {
             break;
         }
+        fruitless = if taken.len() > before { 0 } else { fruitless + 1 };
     }
     // An empty reply would claim that the set is empty.
     if taken.is_empty() { Err(BUSY.into()) } else { Ok(taken) }

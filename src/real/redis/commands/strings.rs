@@ -166,7 +166,7 @@ pub fn condition(key: &[u8], strong: &StrongPrefixes) -> Result<(), String> {
     }
     Err(format!(
         "UNSUPPORTED a conditional write to '{}' is unsafe, because two clients could both succeed: \
-         use a key that begins with {strong}",
+         use a key that begins with {strong} (the `strong` setting of a new cluster adds prefixes)",
         quoted(key)
     ))
 }

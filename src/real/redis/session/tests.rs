@@ -631,7 +631,7 @@ fn a_conditional_write_requires_a_configured_strong_prefix() {
     bench.outlet.set_strong(StrongPrefixes::new(["lock:".into()]));
     bench.session.feed(b"SET cfg:k v NX\r\nSET lock:k v NX\r\n", 0);
     let output = bench.output();
-    assert!(output.ends_with("use a key that begins with strong: or lock:\r\n"), "{output}");
+    assert!(output.contains("use a key that begins with strong: or lock: ("), "{output}");
     let asked = bench.asked();
     assert_eq!(asked.iter().map(|(request, _)| &*request.key).collect::<Vec<_>>(), [b"lock:k"]);
 }

@@ -61,11 +61,7 @@ pub fn status(reply: &Value) -> String {
         out += "WARNING: this node has no room to hold more writes for other nodes: bring back or remove the \
                 missing members,\nor raise `limits.hints_bytes_max` and `limits.hints_max`\n";
     }
-    // The members still need the data of a node that is leaving, so its directory must not be emptied yet.
-    let mut former = members.iter().filter(|it| it["slots"].is_null() && it["awaited"] != true);
-    if former.any(|it| it["old_data"] == true && it["join"] != "spare") {
-        out += "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`\n";
-    }
+    out += rejoining(members);
     out += &doubts(members);
     out += &full_disks(members);
     out += &blocked_joins(members).unwrap_or_default();
@@ -88,6 +84,16 @@ pub fn status(reply: &Value) -> String {
     let successors = || (reply["layouts_full"] != true).then(|| successors(members));
     out += &(former_keepers(members) + &displaced_copies(members));
     out + &lost_majority(reply).or_else(successors).unwrap_or_default()
+}
+
+/// The members still need the data of a node that is leaving, so its directory must not be emptied yet.
+fn rejoining(members: &[Value]) -> &'static str {
+    let mut former = members.iter().filter(|it| it["slots"].is_null() && it["awaited"] != true);
+    if !former.any(|it| it["old_data"] == true && it["join"] != "spare") {
+        return "";
+    }
+    "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`;\n\
+     keep any `member-N` subdirectories, which belong to other members\n"
 }
 
 fn table(members: &[Value]) -> String {
@@ -127,7 +133,7 @@ fn table(members: &[Value]) -> String {
 
 /// Describes the desired cluster size and anything that keeps it from following the load.
 fn scaling(reply: &Value) -> String {
-    let mut out = format!("members recommended for the current load: {}\n", reply["nodes_wanted"]);
+    let mut out = format!("members recommended for the load and the replicas: {}\n", reply["nodes_wanted"]);
     if let Some(left) = reply["scaling_paused_seconds"].as_u64().filter(|&left| left > 0) {
         out += &format!("scaling is paused for another {} after an operator's change\n", span(left));
     }

@@ -67,6 +67,11 @@ fn judge_some(
     let (mut broken, mut undecided) = (Findings::default(), Findings::default());
     let mut count = 0;
     for (key, operations) in &keys {
+        if let Some(read) = register::malformed(operations) {
+            let text = || format!("{read} should have found at most one value, along with its revision");
+            broken.add(|| Finding::new("malformed", text()).by(read));
+            continue;
+        }
         let is_typed = |operation: &&Operation| operation.kind.is_relative() && !operation.is_strong;
         let expires = operations.iter().any(|operation| operation.lifetime.is_some());
         if operations.iter().any(is_typed) || expires && !register::is_meant(operations) {

@@ -235,7 +235,8 @@ impl<'a> Writes<'a> {
         !is_same
             && match self.replaced_by_request(by) {
                 Some(replaced) => {
-                    replaced.covers(dot) || (write.is_retried && self.dots().anonymous(replaced) > 0)
+                    replaced.covers(dot)
+                        || (write.is_retried && self.dots().may_cover_unknown(replaced, known.end))
                 }
                 None => by.is_retried || write.is_retried || may_stand(by.operation, known.values),
             }

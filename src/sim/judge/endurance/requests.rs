@@ -16,13 +16,13 @@ pub fn servers(operation: &Operation, health: &Health) -> Option<Vec<NodeId>> {
     let world = health.world;
     let host = &world.hosts()[operation.node as usize - 1];
     let entry = host.node.as_ref().filter(|it| it.is_member())?;
-    let plan = world
-        .scenario()
-        .clients
-        .iter()
-        .flat_map(|it| (0..it.count).map(move |_| it))
-        .nth(operation.client as usize)?;
+    let plan = world.plan_of(operation);
     let asked = plan.options.or(&host.config().consistency.into());
+    // An impatient client may have given up on a reply that was still on time.
+    let timeout = plan.options.resolve(&host.config().consistency).timeout;
+    if operation.end.is_none() && plan.timeout < timeout.divided(4).saturating_mul(5) {
+        return None;
+    }
     let usual = Options { sloppy: asked.sloppy, timeout: asked.timeout, ..Consistency::default().into() };
     // A context may cover writes that have never left a faulty node.
     if asked != usual || operation.context.is_some() && !operation.is_write() {

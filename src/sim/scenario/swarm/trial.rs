@@ -66,8 +66,15 @@ const EXTREMES: [fn(&mut Stream) -> TrialSetup; 5] = [
     extremes::overdue_sweep,
 ];
 
-const REGIONS: [fn(&mut Stream) -> TrialSetup; 5] =
-    [regions::healthy, regions::healthy, regions::failure, regions::failure, regions::longer_routes];
+const REGIONS: [fn(&mut Stream) -> TrialSetup; 7] = [
+    regions::healthy,
+    regions::healthy,
+    regions::failure,
+    regions::failure,
+    regions::longer_routes,
+    regions::narrow_routes,
+    regions::narrow_routes,
+];
 
 /// Returns whether the seed's world is one of the trials in [regions]. They get a share of all worlds, because no other
 /// world has such long round trips.

@@ -12,7 +12,7 @@ use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::clock;
 use crate::sim::world::event::Event;
-use crate::sim::world::operation::{End, Kind, Lifetime};
+use crate::sim::world::operation::{End, Kind, Lifetime, Operation};
 use crate::sim::world::timing::Subject;
 use crate::sim::world::workload::plan::ClientPlan;
 use crate::sim::world::workload::{Client, LATENCY_MIN};
@@ -32,6 +32,11 @@ impl World {
         self.scenario = Arc::new(scenario);
         (self.calm, self.has_new_clients) = (false, true);
         (first..self.clients.len() as u32).for_each(|number| self.think(number));
+    }
+
+    /// Returns the plan of the client that has sent `operation`.
+    pub fn plan_of(&self, operation: &Operation) -> &ClientPlan {
+        &self.scenario.clients[self.clients[operation.client as usize].group]
     }
 
     pub(super) fn issue(&mut self, number: u32) {

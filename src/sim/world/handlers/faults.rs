@@ -151,12 +151,10 @@ impl World {
         ordered.or((node < self.scenario.founders).then_some(true))
     }
 
-    /// Returns whether a `leave` has ever reached `node` while it was a member.
+    /// Returns whether a `leave` or a `commit` has ever ordered `node` to leave.
     pub fn has_obeyed_leave(&self, node: usize) -> bool {
         let mut faults = self.faults.iter().zip(&self.effects);
-        faults.any(|(fault, effect)| {
-            matches!(fault.action, Action::Leave { node: it } if it == node) && effect.effective
-        })
+        faults.any(|(fault, effect)| fault.action.leavers().contains(&node) && effect.effective)
     }
 
     /// Returns whether reads on `host` have failed because of an `error` fault that began at least `ago`.

@@ -258,6 +258,10 @@ impl Object for OneCopy {
         matches!(op, Op::Get(_))
     }
 
+    fn may_repeat(_: &Op) -> bool {
+        false
+    }
+
     /// Returns false if the transition would remove a version that a later operation reads. This rule applies only to
     /// versions written by a single operation, because such versions cannot reappear.
     fn may_leave(&self, from: State, to: State, now: u64) -> bool {

@@ -69,6 +69,7 @@ pub enum Op {
         lease: Option<Lease>,
         condition: Option<Condition>,
         made: Option<(Place, Value)>,
+        start: u64,
     },
     /// The expiry of a value, whose tombstone appears in no response.
     HiddenExpiry(Lease),
@@ -125,6 +126,24 @@ pub fn is_meant(operations: &[&Operation]) -> bool {
         result => *result != End::Done,
     };
     operations.first().is_some_and(|first| first.is_strong) && operations.iter().all(has_revision)
+}
+
+/// Returns a read that no register could have answered so: it has several values, or lacks the revision that the other
+/// responses have.
+pub fn malformed<'a>(operations: &[&'a Operation]) -> Option<&'a Operation> {
+    let has_revision = |operation: &&Operation| match &operation.result {
+        End::Found { context, .. } => !context.is_empty(),
+        result => matches!(result, End::Written { .. }),
+    };
+    let is_malformed = |operation: &&Operation| match &operation.result {
+        End::Found { values, context, .. } => values.len() > 1 || !values.is_empty() && context.is_empty(),
+        _ => false,
+    };
+    operations
+        .iter()
+        .copied()
+        .find(is_malformed)
+        .filter(|read| read.is_strong && operations.iter().any(has_revision))
 }
 
 /// Returns a single-copy model of a strong key, along with the key's operations. Uninformative operations are omitted.
@@ -189,7 +208,7 @@ impl Register {
             if !is_replaced && write.request.is_none_or(|request| requests.insert(request)) {
                 let (start, lease) = (lifetime.sure_until_ns.max(write.start.0), self.lease(write.lifetime));
                 let (change, condition) = (Change::Set(NOTHING), Some(Condition::HasLease(lease)));
-                let op = Op::Write { change, lease: Some(FOREVER), condition, made: None };
+                let op = Op::Write { change, lease: Some(FOREVER), condition, made: None, start };
                 expiries.push(Span { op, start, end: None });
                 expiries.extend(may_hide.then_some(Span { op: Op::HiddenExpiry(lease), start, end: None }));
             }
@@ -268,12 +287,18 @@ impl Register {
             (Kind::Get, _) => None,
             (Kind::Incr, _) => {
                 let step = str::from_utf8(operation.value.as_ref()?).ok()?.parse().ok()?;
-                Some(Op::Write { change: Change::Add(step), lease: None, condition, made })
+                Some(Op::Write { change: Change::Add(step), lease: None, condition, made, start })
             }
-            (Kind::Expire, _) => Some(Op::Write { change: Change::Keep, lease, condition, made }),
+            (Kind::Expire, _) => Some(Op::Write { change: Change::Keep, lease, condition, made, start }),
             (kind, _) => {
                 let change = Change::Set(self.number(operation.value.clone()));
-                Some(Op::Write { change, lease: lease.filter(|_| kind != Kind::KeepTtl), condition, made })
+                Some(Op::Write {
+                    change,
+                    lease: lease.filter(|_| kind != Kind::KeepTtl),
+                    condition,
+                    made,
+                    start,
+                })
             }
         }
     }
@@ -340,8 +365,12 @@ impl Object for Register {
                 let is_revision_known = !state.is_hidden && state.value != NOTHING;
                 (!is_revision_known || !self.is_met(*condition, state)).then_some(state)
             }
-            Op::Write { change, lease, condition, made } => {
-                if condition.is_some_and(|condition| !self.is_met(condition, state)) {
+            Op::Write { change, lease, condition, made, start } => {
+                // A write that builds on the old value or its lease must wait for an overdue expiry.
+                let builds =
+                    lease.is_none() || matches!(condition, Some(Condition::Is(_) | Condition::Holds(_)));
+                let is_overdue = builds && state.value != NOTHING && !self.is_live(state, *start);
+                if is_overdue || condition.is_some_and(|condition| !self.is_met(condition, state)) {
                     return None;
                 }
                 let (next, value) = (state.at + 1, self.changed(change, state.value)?);
@@ -367,6 +396,10 @@ impl Object for Register {
 
     fn is_read(op: &Op) -> bool {
         !matches!(op, Op::Write { .. } | Op::HiddenExpiry(_))
+    }
+
+    fn may_repeat(op: &Op) -> bool {
+        !matches!(op, Op::Write { change: Change::Add(_), .. })
     }
 
     fn may_leave(&self, from: State, _: State, now: u64) -> bool {

@@ -23,6 +23,9 @@
 //! until the end of the history. The running time is linear in the length of the history if few writes are open
 //! simultaneously. In the worst case, the time is exponential in the number of open writes (the problem is
 //! NP-complete), so the number of stored configurations is capped.
+//!
+//! Refuting a history is much harder than confirming one, so a violation could itself make the search give up. The
+//! search then tries an easier problem, in which any violation is also a violation of the original history.
 
 use core::hash::Hash;
 use std::vec;
@@ -43,6 +46,9 @@ pub trait Object {
 
     /// Returns whether `op` never changes the state.
     fn is_read(op: &Self::Op) -> bool;
+
+    /// Returns whether `op` leads to only a few states, however often it is applied.
+    fn may_repeat(op: &Self::Op) -> bool;
 
     /// Returns whether a copy may move from state `from` to state `to` at time `now`. Returns false if the transition
     /// would prevent a later operation from returning its recorded result.
@@ -88,12 +94,19 @@ pub const OPEN_MAX: usize = 64 * 16;
 /// Searches for a linearization, storing at most `places_max` configurations. Each configuration takes about 40 bytes
 /// if at most 64 operations are open simultaneously.
 pub fn search<O: Object>(object: &mut O, spans: &[Span<O::Op>], places_max: usize) -> Answer {
-    let (events, slots) = events(spans);
-    match slots {
-        0..=64 => Search::<O, 1>::new(object, spans, events, places_max).run(),
-        65..=256 => Search::<O, 4>::new(object, spans, events, places_max).run(),
-        257..=OPEN_MAX => Search::<O, 16>::new(object, spans, events, places_max).run(),
-        open => Answer::TooConcurrent { open },
+    let (mut events, slots) = events(spans);
+    // A violation in a prefix is final.
+    events.truncate(events.iter().take_while(|event| (event.slot as usize) < OPEN_MAX).count());
+    let mut run = |repeats| match slots {
+        0..=64 => Search::<O, 1>::new(object, spans, &events, places_max, repeats).run(),
+        65..=256 => Search::<O, 4>::new(object, spans, &events, places_max, repeats).run(),
+        _ => Search::<O, 16>::new(object, spans, &events, places_max, repeats).run(),
+    };
+    let can_relax = || spans.iter().any(|span| span.end.is_none() && O::may_repeat(&span.op));
+    match run(false) {
+        Answer::TooManyPlaces { .. } if can_relax() && run(true) == Answer::Violation => Answer::Violation,
+        Answer::Linearizable if slots > OPEN_MAX => Answer::TooConcurrent { open: slots },
+        answer => answer,
     }
 }
 
@@ -176,7 +189,10 @@ struct Fork<S, const W: usize> {
 struct Search<'a, O: Object, const W: usize> {
     object: &'a mut O,
     spans: &'a [Span<O::Op>],
-    events: Vec<Event>,
+    events: &'a [Event],
+    /// Whether an unanswered write [may take effect repeatedly](Object::may_repeat). That allows more orders, but the
+    /// search no longer has to try every subset of these writes.
+    repeats: bool,
     /// The index of the next event.
     at: usize,
     state: O::State,
@@ -199,12 +215,19 @@ struct Search<'a, O: Object, const W: usize> {
 }
 
 impl<'a, O: Object, const W: usize> Search<'a, O, W> {
-    fn new(object: &'a mut O, spans: &'a [Span<O::Op>], events: Vec<Event>, places_max: usize) -> Self {
+    fn new(
+        object: &'a mut O,
+        spans: &'a [Span<O::Op>],
+        events: &'a [Event],
+        places_max: usize,
+        repeats: bool,
+    ) -> Self {
         let state = object.start();
         Search {
             object,
             spans,
             events,
+            repeats,
             at: 0,
             state,
             holder: vec![0; W * 64],
@@ -325,9 +348,12 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
             let Some((slot, after)) = self.ways.pop() else { break };
             self.go_back(at);
             self.done = done;
-            self.done.insert(slot);
+            let span = &self.spans[self.holder[slot as usize] as usize];
+            if !(self.repeats && span.end.is_none() && O::may_repeat(&span.op)) {
+                self.done.insert(slot);
+            }
             self.state = after;
-            if self.object.erases(&self.spans[self.holder[slot as usize] as usize].op) {
+            if self.object.erases(&span.op) {
                 self.done.0.iter_mut().zip(self.unseen.0).for_each(|(done, unseen)| *done |= unseen);
             }
             if after != state {

@@ -9,7 +9,7 @@ use std::{format, vec};
 
 use crate::base::rng::Stream;
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
-use crate::sim::scenario::swarm::trial::setup::{TrialSetup, names};
+use crate::sim::scenario::swarm::trial::setup::{TrialSetup, names, sized};
 
 /// The second in which the clients start, and the one in which the cluster or its routes change.
 const START: u64 = 15;
@@ -19,6 +19,10 @@ const NOTICE: u64 = 15;
 const REROUTE: u64 = 200;
 /// The seconds for which the clients continue once every request has to succeed.
 const SERVED: u64 = 30;
+/// The seconds that a layout change may take apart from its transfer, and the bytes per second that one page per round
+/// trip moves at the longest distance.
+const AGREE: u64 = 25;
+const PAGED: u64 = 500_000;
 
 /// The zones of a cluster, which all have the same size.
 struct Regions {
@@ -133,5 +137,41 @@ pub fn longer_routes(draws: &mut Stream) -> TrialSetup {
     let after = regions.routes(&format!("at = '{CHANGE}s'"), regions.farthest, draws);
     let mut trial = regions.trial(&names(1..=regions.nodes()), CHANGE + REROUTE, before + &after, draws);
     trial.settings += "expect.never = ['member_down']";
+    trial
+}
+
+/// Megabytes cross narrow routes about once and in time, while the other nodes serve every request. The last node
+/// joins, leaves, loses its disk, is replaced, or returns after it has missed all the data.
+pub fn narrow_routes(draws: &mut Stream) -> TrialSetup {
+    let regions = Regions::draw(draws);
+    let (nodes, speed) = (regions.nodes(), log(draws, 200_000, 5_000_000));
+    let (stored, bytes) = (log(draws, 1_000_000, 8_000_000), log(draws, 2_000, 10_000));
+    let (last, deadline) = (format!("node = 'n{nodes}'"), CHANGE + AGREE + 2 * stored / speed.min(PAGED));
+    let moved = |fact| format!("expect.overhead = '10%'\nexpect.by.{fact} = '{deadline}s'\n");
+    let briefly = |kind| format!("{kind} = {{ at = '{CHANGE}s', {last}, for = '50ms' }}");
+    let (change, settings) = match draws.below(5) {
+        0 => (briefly("wipe"), moved("disk_rebuilt")),
+        1 => (briefly("replace"), moved("layouts_ended")),
+        2 if nodes > 3 => (format!("leave = {{ at = '{CHANGE}s', {last} }}"), moved("layouts_ended")),
+        3 => (format!("crash = {{ at = '{START}s', {last}, for = '{}s' }}", CHANGE - START), String::new()),
+        _ => (
+            format!("restart = {{ at = '{CHANGE}s', {last} }}"),
+            format!("cluster.founders = {}\n{}", nodes - 1, moved("layouts_ended")),
+        ),
+    };
+    let narrow = format!("bandwidth = {{ at = '{}s', bytes_per_second = {speed} }}\n", CHANGE - 1);
+    let faults = regions.routes("at = '0s'", regions.farthest, draws) + &narrow + &change;
+    let mut trial = regions.trial(&names(1..=nodes - 1), CHANGE + NOTICE, faults, draws);
+    trial.seconds = trial.seconds.max(deadline + 1);
+    trial.settings += &settings;
+    trial.clients.push(format!(
+        "count = 200\nnodes = ['n1']\nkeys = {}\nchoice = 'sequential'\nrate = {}\nmix = {{ put = 1 }}
+         start = '{}s'\nstop = '{}s'\ntimeout = '5s'\n{}",
+        stored / bytes,
+        stored / bytes / 10,
+        START + 2,
+        START + 12,
+        sized(bytes)
+    ));
     trial
 }
