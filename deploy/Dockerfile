@@ -6,7 +6,7 @@
 # Every setting in deploy/node.toml has a corresponding environment variable. For example, KVNODE_LIMITS_VALUE_MAX sets
 # limits.value_max. The image's defaults are in deploy/image.toml.
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --profile dist --no-default-features --features real --bin kvnode

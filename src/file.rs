@@ -50,7 +50,7 @@ impl Problem {
                 title.element(Snippet::source(text).path(path).annotation(mark))
             }
             None => {
-                let allowed = allowed.map(|allowed| format!("; {allowed}")).unwrap_or_default();
+                let allowed = allowed.map_or_default(|allowed| format!("; {allowed}"));
                 title.element(Level::NOTE.message(format!("in {path}{allowed}")))
             }
         };

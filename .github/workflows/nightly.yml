@@ -17,7 +17,7 @@ jobs:
         shard: [1, 2, 3, 4]
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: .ci/nightly sweep ${{ matrix.shard }}/4
       - uses: actions/upload-artifact@v4
         if: always()
@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: .ci/nightly worlds 3h
       - run: .ci/nightly vary 2h
         if: ${{ !cancelled() }}
@@ -47,7 +47,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: actions/download-artifact@v4
         with:
           path: shards
@@ -75,11 +75,15 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade test builds an earlier revision
-      - run: rustup toolchain install 1.95.0 --profile minimal --component clippy && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --component clippy && rustup default 1.100.1
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y redis-server
         if: matrix.part == 'replies'
       - run: sudo apt-get update -qq && xargs sudo apt-get install -qq -y < tests/clients/packages.txt
         if: matrix.part == 'libraries'
+      - uses: actions/setup-node@v4
+        if: matrix.part == 'libraries'
+        with:
+          node-version: 26
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y tcl
         if: matrix.part == 'suites'
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends prometheus faketime

@@ -8,11 +8,11 @@ use smallvec::SmallVec;
 /// A list that stores up to `K` entries inline, so that cloning or decoding a short list requires no allocation. Longer
 /// lists spill to the heap. The encoding is always that of a `Vec`.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub struct Few<T, const K: usize>(SmallVec<[T; K]>);
+pub struct Few<T, const K: usize>(SmallVec<T, K>);
 
 impl<T, const K: usize> Few<T, K> {
     pub const fn new() -> Few<T, K> {
-        Few(SmallVec::new_const())
+        Few(SmallVec::new())
     }
 
     /// Returns a list of `len` copies of `entry`.
@@ -21,9 +21,9 @@ impl<T, const K: usize> Few<T, K> {
         T: Copy,
     {
         Few(if len <= K {
-            SmallVec::from_buf_and_len([entry; K], len)
+            SmallVec::inline_with_length([entry; K], len)
         } else {
-            SmallVec::from_elem(entry, len)
+            smallvec::from_elem(entry, len)
         })
     }
 
@@ -35,7 +35,7 @@ impl<T, const K: usize> Few<T, K> {
 
 impl<T> Few<T, 1> {
     pub const fn one(entry: T) -> Few<T, 1> {
-        Few(SmallVec::from_const([entry]))
+        Few(SmallVec::inline([entry]))
     }
 }
 
@@ -56,15 +56,15 @@ impl<T, const K: usize> Default for Few<T, K> {
 }
 
 impl<T, const K: usize> Deref for Few<T, K> {
-    type Target = SmallVec<[T; K]>;
+    type Target = SmallVec<T, K>;
 
-    fn deref(&self) -> &SmallVec<[T; K]> {
+    fn deref(&self) -> &SmallVec<T, K> {
         &self.0
     }
 }
 
 impl<T, const K: usize> DerefMut for Few<T, K> {
-    fn deref_mut(&mut self) -> &mut SmallVec<[T; K]> {
+    fn deref_mut(&mut self) -> &mut SmallVec<T, K> {
         &mut self.0
     }
 }
@@ -87,7 +87,7 @@ impl<T, const K: usize, const N: usize> From<[T; N]> for Few<T, K> {
 
 impl<T, const K: usize> IntoIterator for Few<T, K> {
     type Item = T;
-    type IntoIter = smallvec::IntoIter<[T; K]>;
+    type IntoIter = smallvec::IntoIter<T, K>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.0.into_iter()

@@ -201,6 +201,18 @@ impl Clock {
         debug_assert!(self.covers(dot));
     }
 
+    /// Removes dots that satisfy `may_drop` until the cloud has a valid length. Counters do not order the writes of
+    /// different actors, so this takes the first dot of the actor that has the most, which is certain to be old.
+    pub fn shorten_cloud(&mut self, may_drop: impl Fn(Dot) -> bool) {
+        while self.cloud.len() > ACTORS_MAX {
+            let actors = self.cloud.chunk_by(|one, next| one.actor == next.actor);
+            let firsts =
+                actors.filter_map(|dots| Some((dots.len(), *dots.iter().find(|&&dot| may_drop(dot))?)));
+            let Some((_, oldest)) = firsts.max() else { return };
+            self.cloud.retain(|&dot| dot != oldest);
+        }
+    }
+
     /// Adds all writes in `other`.
     pub fn join(&mut self, other: &Clock) {
         self.raise_floor(other.floor);

@@ -74,9 +74,9 @@ pub fn is_revision(token: &[u8]) -> bool {
 fn seal_as(version: u8, cluster: ClusterId, key: &[u8], content: &impl Encode) -> Bytes {
     let mut body: Few<u8, BUFFER> = Few::new();
     body.push(version);
-    codec::encode_with(content, |bytes| body.extend_from_slice(bytes));
+    codec::encode_with(content, |bytes| body.extend_from_slice_copy(bytes));
     let sum = checksum(binding(cluster, key), &body);
-    body.extend_from_slice(&sum.to_le_bytes());
+    body.extend_from_slice_copy(&sum.to_le_bytes());
     let mut token = Few::<u8, BUFFER>::filled(version, 1 + body.len().div_ceil(3) * 4);
     let length =
         URL_SAFE_NO_PAD.encode_slice(&body[1..], &mut token[1..]).expect("the buffer should be large enough");

@@ -222,7 +222,8 @@ impl<V: Value> SiblingsOf<V> {
         holds(&self.versions, dot)
     }
 
-    fn is_replaced(&self, dot: Dot) -> bool {
+    /// Returns whether a later write has replaced the write `dot`.
+    pub fn is_replaced(&self, dot: Dot) -> bool {
         self.clock.covers(dot) && !self.holds(dot) && !holds(&self.parts, dot)
     }
 

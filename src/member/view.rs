@@ -98,8 +98,8 @@ pub struct ClusterView {
     pub deaf_rounds: u64,
     /// Whether this node has received an accusation against itself since the last round.
     accused: bool,
-    /// Whether inputs were waiting when the current round began.
-    pub is_backlogged: bool,
+    /// How long this node's inputs were waiting when the current round began, if it had a backlog.
+    pub backlog: Option<Duration>,
     /// Whether this node has been paused and has not completed a round since.
     is_resuming: bool,
     every: Duration,
@@ -144,7 +144,7 @@ impl ClusterView {
             heard: false,
             deaf_rounds: 0,
             accused: false,
-            is_backlogged: false,
+            backlog: None,
             is_resuming: false,
             every,
             suspect_after,
@@ -181,7 +181,7 @@ impl ClusterView {
 
     /// Returns the observers known to have an unrefuted accusation against `node`, sorted by ID.
     pub fn accusers(&self, node: NodeId) -> Vec<NodeId> {
-        self.charges.get(&node).map(Charges::voices).unwrap_or_default()
+        self.charges.get(&node).map_or_default(Charges::voices)
     }
 
     /// Checks the view's invariants. The simulator calls this after every step, so each call checks only a few members,
@@ -316,7 +316,7 @@ impl ClusterView {
         if node == self.me.card.node {
             return self.me.standing;
         }
-        self.members.get(node).map(|member| member.standing).unwrap_or_default()
+        self.members.get(node).map_or_default(|member| member.standing)
     }
 
     /// Returns the generation of `node`, if known.
@@ -454,7 +454,9 @@ impl ClusterView {
         }
         let last = (member.card.generation, member.heartbeat);
         // The heartbeats may be waiting in the queue of a busy node, and a sole observer convicts alone.
-        let is_busy = late || self.is_backlogged && silent <= Health::WORST.stretch(patience);
+        let may_be_queued =
+            |waited: Duration| silent.0.saturating_sub(waited.0) <= Health::WORST.stretch(patience).0;
+        let is_busy = late || self.backlog.is_some_and(may_be_queued);
         if silent <= self.health.stretch(patience) || is_busy && self.count() <= ONE_CONVICTS {
             return (!before).then_some(Change::Withheld(node));
         }

@@ -305,7 +305,8 @@ impl<'a> Context<'a> {
         }
         self.fact(Fact::ResendWithheld);
         if self.responses.resends.take_ping(to, op, now) {
-            self.ping(to);
+            let ping = self.ping(to);
+            self.responses.resends.note_ping(to, ping, now);
         }
     }
 

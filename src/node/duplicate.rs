@@ -115,7 +115,7 @@ impl DuplicateCheck {
 }
 
 fn send(to: &Address, wants_reply: bool, ctx: &mut Context) {
-    let layout = ctx.placement.map(Placement::id).unwrap_or_default();
+    let layout = ctx.placement.map_or_default(Placement::id);
     let gossip = Gossip { wants_reply, ..Gossip::of(ctx.view.own_news().clone(), layout) };
     ctx.out.sends.push(Send { to: Target::Address(to.clone()), message: Message::Gossip(Box::new(gossip)) });
 }
@@ -124,6 +124,7 @@ fn send(to: &Address, wants_reply: bool, ctx: &mut Context) {
 mod tests {
     use super::*;
     use crate::node::testing::{Bench, card};
+    use core::assert_matches;
 
     fn moved() -> Card {
         Card { address: card(9).address, ..card(1) }
@@ -167,8 +168,9 @@ mod tests {
         let mut bench = Bench::new(3);
         let (mut check, probe) = (DuplicateCheck::default(), from_duplicate(&bench, true));
         assert_eq!(bench.act(|_, ctx| check.meet(&probe, ctx)), Encounter::Rebuild);
-        assert!(
-            matches!(&*bench.out.sends, [Send { message: Message::Gossip(reply), .. }] if !reply.wants_reply)
+        assert_matches!(
+            &*bench.out.sends,
+            [Send { message: Message::Gossip(reply), .. }] if !reply.wants_reply
         );
     }
 }

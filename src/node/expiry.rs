@@ -345,7 +345,7 @@ fn due(ctx: &Context) -> WallTime {
 /// Returns how long a step for `key` may take with each of its replicas if the nodes are idle, in ascending order.
 /// Deleting a register takes up to three round trips.
 fn round_trips(key: &Bytes, ctx: &Context) -> Vec<Duration> {
-    let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
+    let replicas = ctx.placement.map_or_default(|placement| placement.replicas(slot_of(key)));
     let distance = |&node| {
         ctx.responses
             .writes
@@ -361,7 +361,7 @@ fn round_trips(key: &Bytes, ctx: &Context) -> Vec<Duration> {
 /// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
 fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool {
     let slot = slot_of(key);
-    let replicas = ctx.placement.map(|placement| placement.replicas(slot)).unwrap_or_default();
+    let replicas = ctx.placement.map_or_default(|placement| placement.replicas(slot));
     // Turns only save work, so it is safe to pass over a replica that turns out to trust its clock.
     let can_delete = |node| {
         ctx.responds(node) && !ctx.gains(node, slot) && !ctx.clocks.is_peer_wrong(node, ctx.config, ctx.now)

@@ -167,7 +167,7 @@ pub fn begin_after_loss(
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
     shared.arrivals.previous = Some(shared.identity.generation);
     let raise = |disk: &mut dyn Disk| identity::raise(&mut shared.identity, known, life, series, disk);
-    let loss = (Loss::raised(known, life), cluster.placement().map(Placement::id).unwrap_or_default());
+    let loss = (Loss::raised(known, life), cluster.placement().map_or_default(Placement::id));
     at.replica.completeness.lose(loss, &mut at.replica.store, env.disk, raise)?;
     at.replica.numbering.renew(&shared.identity);
     // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations

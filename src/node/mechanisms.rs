@@ -22,6 +22,7 @@ use crate::node::identity;
 use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::origin::Origin;
+use crate::node::pace::PATIENCE_MAX;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::{late_frames, left_out};
@@ -462,7 +463,14 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
     let answered = message.op().filter(|_| message.is_response() || matches!(message, Message::Pong(_)));
     // A higher number comes from an earlier run of this node.
     if let Some(op) = answered.map(OpId::original).filter(|&op| op < ctx.ops.peek()) {
-        ctx.responses.resends.note_answer(sender.node, op, ctx.ops.peek(), ctx.now.mono);
+        let (next, now) = (ctx.ops.peek(), ctx.now.mono);
+        let limit = Duration(ctx.zone_distance(sender.node).0.saturating_add(PATIENCE_MAX.0));
+        let resends = &mut ctx.responses.resends;
+        if matches!(message, Message::Pong(_)) {
+            resends.note_pong(sender.node, op, next, limit, now);
+        } else if resends.time_answer(sender.node, op, next, limit, now) || !message.skips_sync() {
+            resends.note_answer(sender.node, op, next, now);
+        }
     }
     if let Message::Pong(op) = *message {
         ctx.responses.note_reached(sender.node, sender.generation);
@@ -489,6 +497,7 @@ mod tests {
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
+    use core::assert_matches;
 
     fn mechanisms(bench: &mut Bench) -> Mechanisms {
         Mechanisms {
@@ -552,7 +561,7 @@ mod tests {
             bench.sent().pop().expect("a reply").1
         };
         assert_eq!(reply(&moved, older.id()), Message::Layouts(Box::new(history.clone())));
-        assert!(matches!(reply(&kept, older.id()), Message::Fetched { .. }));
+        assert_matches!(reply(&kept, older.id()), Message::Fetched { .. });
         // A node from a different cluster of the same name may follow different rules for this key.
         let other = LayoutId { founding: 5, ..history.id() };
         assert_eq!(reply(&kept, other), Message::Layouts(Box::new(history.clone())));

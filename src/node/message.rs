@@ -252,6 +252,11 @@ impl Message {
         }
     }
 
+    /// Returns whether the message is a reply that normally waits for no sync.
+    pub fn skips_sync(&self) -> bool {
+        matches!(self, Message::Fetched { .. } | Message::Stored { ack: Some(Ack::InMemory), .. })
+    }
+
     /// Returns whether the message is a response to a request from its recipient.
     pub fn is_response(&self) -> bool {
         matches!(

@@ -104,7 +104,7 @@ impl Pace {
         let pace = self.nodes.entry(node).or_default();
         pace.latest = Some(Wait { ended: now, took: now.since(started), is_answered: false });
         // A client may have chosen a timeout that no node can meet.
-        let missed = Some(started).filter(|_| now.since(started) > PATIENCE_MAX);
+        let missed = (now.since(started) > PATIENCE_MAX).then_some(started);
         pace.punctuality.unanswered = pace.punctuality.unanswered.max(missed);
     }
 
@@ -117,7 +117,7 @@ impl Pace {
     }
 
     pub fn punctuality(&self, node: NodeId) -> Punctuality {
-        self.nodes.get(&node).map(|pace| pace.punctuality).unwrap_or_default()
+        self.nodes.get(&node).map_or_default(|pace| pace.punctuality)
     }
 
     /// Records that operation `op` finished before `node` responded. Only the oldest such request is remembered.

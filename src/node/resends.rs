@@ -4,6 +4,10 @@
 //! late request, a brief delay would multiply the load, make the next requests late too, and keep the queue full for
 //! ever. A request is therefore resent freely only once its recipient has answered a later one. Without such evidence,
 //! a small budget applies. When that is used up, the coordinator sends a ping, whose reply provides the evidence.
+//!
+//! A reply that waits for a sync can be overtaken, and the end of that sync may have to pass through the same queue as
+//! the request did. A reply that [skips the sync](super::message::Message::skips_sync) is therefore evidence only if
+//! it is prompt, and a slow ping counts only once a second ping has made the same trip.
 
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::SortedMap;
@@ -31,6 +35,12 @@ struct Recipient {
     next_ping: Instant,
     /// The first operation that began after the last reply; `None` if a ping has followed that reply.
     quiet_from: Option<OpId>,
+    /// The ping that is being timed, and when it was sent.
+    timed: Option<(OpId, Instant)>,
+    /// The previous timed ping, if it was slow.
+    slow_ping: Option<OpId>,
+    /// The first operation of the previous period, the first of the current period, and the start of the latter.
+    periods: (Option<OpId>, Option<OpId>, Instant),
 }
 
 impl Resends {
@@ -39,6 +49,39 @@ impl Resends {
         if let Some(recipient) = self.recipients.get_mut(&node) {
             recipient.answered = recipient.answered.max(Some(op));
             (recipient.next_ping, recipient.quiet_from) = (now + PING_EVERY, Some(next));
+        }
+    }
+
+    /// Returns false if `op`, which `node` has just answered, is known to have begun more than `limit` ago. Operations
+    /// are numbered in order, so it is enough to remember the first one of each period of that length.
+    pub fn time_answer(&mut self, node: NodeId, op: OpId, next: OpId, limit: Duration, now: Instant) -> bool {
+        let Some(Recipient { periods: (previous, current, since), .. }) = self.recipients.get_mut(&node)
+        else {
+            return true;
+        };
+        if now.since(*since) > limit {
+            (*previous, *current, *since) = (*current, Some(next), now);
+        }
+        Some(op) >= *previous
+    }
+
+    /// Times the ping `op`, unless an earlier one is still being timed.
+    pub fn note_ping(&mut self, node: NodeId, op: OpId, now: Instant) {
+        if let Some(recipient) = self.recipients.get_mut(&node) {
+            recipient.timed.get_or_insert((op, now));
+        }
+    }
+
+    /// Records the reply to the ping `op`. A ping is slow if it takes longer than `limit`.
+    pub fn note_pong(&mut self, node: NodeId, op: OpId, next: OpId, limit: Duration, now: Instant) {
+        let Some(recipient) = self.recipients.get_mut(&node) else { return };
+        if let Some((timed, sent)) = recipient.timed.take_if(|(timed, _)| *timed <= op) {
+            recipient.answered = recipient.answered.max(recipient.slow_ping);
+            // If the timed ping was lost, its age says nothing about the queue.
+            recipient.slow_ping = (timed == op && now.since(sent) > limit).then_some(op);
+        }
+        if recipient.slow_ping.is_none() {
+            self.note_answer(node, op, next, now);
         }
     }
 
@@ -100,6 +143,42 @@ mod tests {
         for (answered, expected) in [(7, 0), (8, 99), (6, 99)] {
             resends.note_answer(NODE, OpId(answered), OpId(9), Instant::ZERO);
             assert_eq!(allowed(&mut resends, 0, 0), expected);
+        }
+    }
+
+    #[test]
+    fn an_answer_is_slow_if_its_operation_began_before_the_previous_period() {
+        let mut resends = Resends::default();
+        allowed(&mut resends, 0, 0);
+        // One operation begins in each millisecond.
+        let is_prompt = |(began, now): (u64, u64)| {
+            let at = Instant::ZERO + Duration::from_millis(now);
+            resends.time_answer(NODE, OpId(began), OpId(now), Duration::from_millis(100), at)
+        };
+        let answers = [(190, 200), (195, 290), (199, 301), (200, 302), (300, 402), (401, 403)];
+        assert_eq!(answers.map(is_prompt), [true, true, false, true, false, true]);
+    }
+
+    #[test]
+    fn a_slow_ping_counts_only_after_a_second_one() {
+        let at = |millis| Instant::ZERO + Duration::from_millis(millis);
+        // Each case lists the pongs, as the ping and the time of its reply, and the resends that they allow.
+        for (pongs, expected) in [
+            (&[(8, 100)][..], 99),
+            (&[(8, 101)], 0),
+            (&[(8, 101), (9, 102)], 0),
+            (&[(8, 101), (10, 500)], 99),
+            (&[(9, 101)], 99),
+        ] {
+            let mut resends = Resends::default();
+            allowed(&mut resends, 0, 0);
+            resends.note_ping(NODE, OpId(8), at(0));
+            resends.note_ping(NODE, OpId(9), at(1));
+            for &(op, millis) in pongs {
+                resends.note_pong(NODE, OpId(op), OpId(11), Duration::from_millis(100), at(millis));
+                resends.note_ping(NODE, OpId(10), at(millis));
+            }
+            assert_eq!(allowed(&mut resends, 0, 0), expected, "{pongs:?}");
         }
     }
 

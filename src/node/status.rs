@@ -250,7 +250,7 @@ impl Look<'_> {
     /// Returns the nodes that must recover or be written off before the members can agree on a layout.
     pub fn missing_majority(self) -> Vec<NodeId> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
-        self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
+        self.placement().map_or_default(|placement| force::missing(me, placement.history(), view))
     }
 
     /// Returns whether this node could force a layout without the [missing](Self::missing_majority) nodes.
@@ -317,7 +317,7 @@ impl Look<'_> {
     /// Returns the responsive members whose descriptions in the layout are out of date.
     pub fn changed_members(self) -> Vec<NodeId> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
-        self.placement().map(|placement| plan::changed(me, placement.layout(), view)).unwrap_or_default()
+        self.placement().map_or_default(|placement| plan::changed(me, placement.layout(), view))
     }
 
     /// Returns the nodes that are holding up the sweep of deleted keys. The list is empty if no sweep is in progress.
@@ -325,9 +325,7 @@ impl Look<'_> {
         let placement = self.placement().filter(|_| self.config().sweep_every > Duration::ZERO);
         let (view, is_usable) = (self.cluster.view(), |node| self.is_usable(node));
         let leavers = &self.at.repair.sweep.leavers;
-        placement
-            .map(|placement| tombstones::laggards(placement, leavers, view, is_usable))
-            .unwrap_or_default()
+        placement.map_or_default(|placement| tombstones::laggards(placement, leavers, view, is_usable))
     }
 
     /// Returns the former members whose hints a sweep has to wait for.

@@ -149,6 +149,7 @@ mod tests {
     use super::*;
     use alloc::vec;
     use alloc::vec::Vec;
+    use core::assert_matches;
     use proptest::prelude::*;
 
     const VOTERS: u64 = 5;
@@ -178,7 +179,7 @@ mod tests {
         assert_eq!(propose(2, 7, &[0]), Next::Wait, "one vote out of three should not be a majority");
         assert_eq!(propose(3, 8, &[0, 1]), Next::Decided(8));
         assert_eq!(propose(4, 9, &[1, 2]), Next::Decided(8));
-        assert!(matches!(propose(1, 9, &[1, 2]), Next::Outbid(ballot) if ballot.round == 4));
+        assert_matches!(propose(1, 9, &[1, 2]), Next::Outbid(ballot) if ballot.round == 4);
     }
 
     proptest! {

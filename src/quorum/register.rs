@@ -90,7 +90,7 @@ impl Promise {
         let own = held.ballot();
         // The record of a copy is written before the copy itself, so `held` may still be an older copy.
         let is_vote = own.is_none_or(|own| own > self.copied);
-        let least = self.least.max(own.map(RegisterBallot::next).unwrap_or_default());
+        let least = self.least.max(own.map_or_default(RegisterBallot::next));
         match ask {
             RegisterAsk::Look => RegisterAnswer::Holds { state: held.clone(), is_vote },
             RegisterAsk::Promise(ballot) if *ballot < least => RegisterAnswer::Refused(least),

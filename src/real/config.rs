@@ -465,7 +465,7 @@ mod tests {
     fn problem(more: &str) -> (String, String) {
         let text = format!("{MINIMAL}{more}");
         let problem = read(&text, &Overrides::default()).expect_err(more);
-        let place = problem.span.map(|span| text[span].to_owned()).unwrap_or_default();
+        let place = problem.span.map_or_default(|span| text[span].to_owned());
         (place, problem.allowed.unwrap_or(problem.message))
     }
 

@@ -526,8 +526,8 @@ impl Judge {
 
     fn stepped(&mut self, world: &World, host: usize, dropped_hints: u64) {
         let node = world.hosts()[host].node.as_ref();
-        let upto = node.map(Core::appended).unwrap_or_default();
-        self.stable.durable[host] = node.map(Core::durable).unwrap_or_default();
+        let upto = node.map_or_default(Core::appended);
+        self.stable.durable[host] = node.map_or_default(Core::durable);
         let after = core::mem::replace(&mut self.appended[host], upto);
         if dropped_hints > 0 {
             self.hint_ledger.dropped(host, Drops { after, upto, hints: dropped_hints });

@@ -1,14 +1,13 @@
-// Checks connect-redis, the express-session store built on node-redis, in two combinations: connect-redis 9 with
-// node-redis 5, and connect-redis 8 with node-redis 4, which parses the SCAN cursor as a number. (connect-redis 8 with
-// node-redis 5 does not work even with Redis: `length`, `ids`, `all` and `clear` fail.)
-import * as store9 from "connect-redis";
+// Checks connect-redis, the express-session store built on node-redis, in two combinations: the latest releases, and
+// connect-redis 8 with node-redis 4, which parses the SCAN cursor as a number.
+import * as store11 from "connect-redis";
 import * as store8 from "connect-redis-8";
-import * as redis5 from "redis";
+import * as redis6 from "redis";
 import * as redis4 from "redis-4";
 import { check, finish, host, listed, port, run } from "./common.mjs";
 
 for (const [n, pair, { RedisStore }, { createClient }] of [
-  [9, "connect-redis 9 with node-redis 5", store9, redis5],
+  [11, "connect-redis 11 with node-redis 6", store11, redis6],
   [8, "connect-redis 8 with node-redis 4", store8, redis4],
 ]) {
   const client = createClient({ url: `redis://${host}:${port}` });

@@ -1,6 +1,8 @@
 //! Tests for damaged files. Reads and scrubs find the damage, the engine reports the affected key ranges, and a repair
 //! restores the data in those ranges.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
@@ -244,7 +246,7 @@ fn damage_that_a_repair_finds_in_an_older_table_is_repaired_first() {
     assert!(store.disk.flip_bit(older, 100));
     let suspects = store.engine.suspects(&mut store.disk);
     let [newer] = &suspects[..] else { panic!("{suspects:?}") };
-    assert!(matches!(store.engine.repair(newer, &[], &mut store.disk), Err(RepairError::Deeper)));
+    assert_matches!(store.engine.repair(newer, &[], &mut store.disk), Err(RepairError::Deeper));
     assert_eq!(store.engine.suspects(&mut store.disk)[0].table, older.number);
     repair_all(&mut store, &history);
     history.check(&mut store);

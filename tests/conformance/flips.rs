@@ -1,6 +1,8 @@
 //! Bit-flip tests for stored files. Every flip is either detected or provably harmless, and no synced write is ever
 //! silently lost.
 
+use std::assert_matches;
+
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName, SyncTarget};
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
@@ -168,7 +170,7 @@ fn a_flip_in_an_earlier_manifest_edit_is_reported() {
         let mut disk = disk.clone();
         disk.flip_bit(manifest, bit);
         let error = Store::open(small(), disk).err().expect("damage to a durable write is detected").0;
-        assert!(matches!(error, OpenError::Corrupt { file, .. } if file == manifest), "{error}");
+        assert_matches!(error, OpenError::Corrupt { file, .. } if file == manifest, "{error}");
     }
 }
 
@@ -208,8 +210,9 @@ fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_truncated_an
         let opened = Store::open(small(), disk);
         if n < 2 {
             let (error, _) = opened.err().expect("damage to a durable write is detected");
-            assert!(
-                matches!(error, OpenError::Corrupt { file, offset, .. } if (file, offset) == (log, *start))
+            assert_matches!(
+                error,
+                OpenError::Corrupt { file, offset, .. } if (file, offset) == (log, *start)
             );
         } else {
             let recovery = opened.unwrap_or_else(|(error, _)| panic!("{error}")).recovery;

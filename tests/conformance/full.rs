@@ -2,6 +2,8 @@
 //! then rejects writes but keeps serving reads. It is not poisoned, and it accepts writes again once space is
 //! available.
 
+use std::assert_matches;
+
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
@@ -38,7 +40,7 @@ fn resume(store: &mut Store<SimDisk>, history: &mut History) {
 fn is_full(store: &mut Store<SimDisk>) -> bool {
     // Use a large value, since a small one might still fit on a nearly full disk.
     let put = store.engine.put(b"probe", Some(&[7; 3000]), &mut store.disk);
-    assert!(matches!(put, Ok(_) | Err(WriteError::Full)), "{put:?}");
+    assert_matches!(put, Ok(_) | Err(WriteError::Full));
     put.is_err()
 }
 

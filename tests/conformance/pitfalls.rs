@@ -20,6 +20,8 @@
 //! | 14: a repair that resurrects deleted keys | `damage.rs`, `tests/node/damage.rs` |
 //! | 15: a crash during recovery | `crash.rs` |
 
+use std::assert_matches;
+
 use kvsim::disk::{Disk, DiskError, FileKind, FileName, SyncTarget, read_all};
 use kvsim::sim::world::disk::SimDisk;
 use kvsim::storage::{OpenError, Operation, WriteError};
@@ -45,7 +47,7 @@ fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     assert!(history.put(&mut store, "failed", Some("2".to_string())), "the buffered write failed");
     let engine = &mut store.engine;
     let poisoned = engine.poll_sync(&mut store.disk).expect_err("the group is written before its sync");
-    assert!(matches!(poisoned.operation, Operation::Append(file) if file.kind == FileKind::Wal));
+    assert_matches!(poisoned.operation, Operation::Append(file) if file.kind == FileKind::Wal);
     // The device has recovered, but the engine stays poisoned.
     let mut disk = store.disk;
     disk.fail_after(None);
@@ -165,6 +167,6 @@ fn the_loss_of_a_log_referenced_by_the_manifest_is_detected() {
     let log = files(&mut store.disk, FileKind::Wal)[0];
     store.disk.remove(log).expect("the disk works");
     let (error, _) = Store::open(small(), store.disk).err().expect("the missing log is detected");
-    assert!(matches!(error, OpenError::Corrupt { file, .. } if file == log), "{error}");
+    assert_matches!(error, OpenError::Corrupt { file, .. } if file == log, "{error}");
     assert_ne!(error, OpenError::Disk(DiskError::NotFound));
 }

@@ -1,5 +1,6 @@
 //! Longer storage-engine tests, some of which run on both the simulated disk and the real one.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use kvsim::disk::{Disk, DiskError, FileKind, SyncTarget};
@@ -172,7 +173,7 @@ fn each_sync_covers_all_writes_buffered_during_the_previous_one() {
     assert_eq!(store.engine.poll_sync(&mut store.disk).expect("the disk works"), None, "nothing to sync");
     store.put("a", Some("1"));
     let first = store.engine.poll_sync(&mut store.disk).expect("the disk works").expect("a write is waiting");
-    assert!(matches!(first.target, SyncTarget::File(file) if file.kind == FileKind::Wal));
+    assert_matches!(first.target, SyncTarget::File(file) if file.kind == FileKind::Wal);
     store.put("b", Some("2"));
     store.put("c", Some("3"));
     assert_eq!(

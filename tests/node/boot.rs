@@ -1,5 +1,7 @@
 //! Tests for node startup: data directory checks, and restarts with an intact, empty or full disk.
 
+use std::assert_matches;
+
 use kvsim::base::id::{Address, ClusterId, NodeId};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
@@ -58,7 +60,7 @@ fn a_node_does_not_start_while_its_layout_file_is_unreadable() {
     let mut table = Table::new(3);
     let config = table.crash(1);
     table.disks.get_mut(&1).expect("n1 has a disk").fail_reads(LAYOUT_FILES[0], 0, Some(1));
-    assert!(matches!(table.boot(config.clone()), Err(OpenError::Disk(_))));
+    assert_matches!(table.boot(config.clone()), Err(OpenError::Disk(_)));
     table.boot(config).expect("the error was transient");
     assert_eq!(table.nodes[&1].look().status().layout, 1);
 }
@@ -181,12 +183,12 @@ fn a_node_with_a_damaged_or_missing_identity_refuses_to_start() {
         let mut disk = whole.clone();
         disk.flip_bit(identity, bit);
         table.disks.insert(1, disk);
-        assert!(matches!(table.boot(mine.clone()), Err(OpenError::Identity(_))), "bit {bit}");
+        assert_matches!(table.boot(mine.clone()), Err(OpenError::Identity(_)), "bit {bit}");
     }
     let mut disk = whole.clone();
     disk.remove(identity).expect("the file exists");
     table.disks.insert(1, disk);
-    assert!(matches!(table.boot(mine), Err(OpenError::Identity(_))));
+    assert_matches!(table.boot(mine), Err(OpenError::Identity(_)));
 }
 
 #[test]
@@ -228,7 +230,7 @@ fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
 #[test]
 fn a_node_with_a_full_disk_serves_reads_but_refuses_writes_until_space_is_freed() {
     let mut table = Table::with(1, |config| config.n = 1);
-    assert!(matches!(table.put(1, "key", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(1, "key", "value"), Some(Outcome::Written { .. }));
     let config = table.crash(1);
     let used = table.disks[&1].used();
     table.disks.get_mut(&1).expect("a disk").set_capacity(Some(used));
@@ -354,7 +356,7 @@ fn a_job_that_fails_on_a_full_disk_is_retried_with_backoff() {
         table.advance(Duration::from_millis(10));
     }
     assert!(table.count(Fact::MemtableFlushed) > before, "flushes must resume without a restart");
-    assert!(matches!(table.put(1, "key", "again"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(1, "key", "again"), Some(Outcome::Written { .. }));
 }
 
 /// A single corrupt block must not prevent a node from starting. Only the keys in that block are affected, and the
@@ -364,7 +366,7 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     let mut table = Table::new(3);
     for n in 0..50 {
         let put = table.put(1, &format!("key-{n}"), "value");
-        assert!(matches!(put, Some(Outcome::Written { .. })), "{put:?}");
+        assert_matches!(put, Some(Outcome::Written { .. }));
     }
     let config = table.crash(1);
     table.boot(config).expect("the node starts and writes the recovered data to a table");
@@ -407,7 +409,7 @@ fn a_wiped_founder_does_not_revert_to_its_single_member_layout() {
         table.heal();
         table.advance(Duration::from_secs(20));
         assert!(first != 0 && founding(&table, 1) != first && founding(&table, 2) == founding(&table, 1));
-        assert!(matches!(table.put(2, "key", "value"), Some(Outcome::Written { .. })));
+        assert_matches!(table.put(2, "key", "value"), Some(Outcome::Written { .. }));
     }
 }
 
@@ -420,7 +422,7 @@ fn a_dissolved_cluster_hands_over_a_slot_larger_than_the_hint_size_limit() {
     table.boot(Config { founders: 1, ..config }).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(40));
     let keys = ["{slot}a", "{slot}b", "other"];
-    keys.iter().for_each(|key| assert!(matches!(table.put(1, key, "v"), Some(Outcome::Written { .. }))));
+    keys.iter().for_each(|key| assert_matches!(table.put(1, key, "v"), Some(Outcome::Written { .. })));
     table.heal();
     table.advance(Duration::from_secs(120));
     assert!(table.count(Fact::ClusterYielded) > 0 && !table.nodes[&1].look().hands_over());
@@ -434,16 +436,16 @@ fn merging_two_swept_clusters_loses_no_writes() {
         let count = |by| edit("count", None, Update::Count(by));
         let delete = |key| Request { command: Command::Delete { context: None }, ..get(key) };
         for key in ["both", value, "gone", "strong:both", &format!("strong:{value}")] {
-            assert!(matches!(table.put(node, key, value), Some(Outcome::Written { .. })), "{key}");
+            assert_matches!(table.put(node, key, value), Some(Outcome::Written { .. }), "{key}");
         }
         for request in [count(100), delete("count"), count(2), delete("gone")] {
-            assert!(matches!(table.request(node, request), Some(Outcome::Written { .. })));
+            assert_matches!(table.request(node, request), Some(Outcome::Written { .. }));
         }
         let sweeps = table.count(Fact::TombstoneRemoved);
         table.advance(Duration::from_secs(60));
         assert!(table.count(Fact::TombstoneRemoved) > sweeps);
         // A write stores the floor in the key's clock.
-        assert!(matches!(table.put(node, "both", value), Some(Outcome::Written { .. })));
+        assert_matches!(table.put(node, "both", value), Some(Outcome::Written { .. }));
     }
     let mut table = Table::with(3, |config| config.sweep_every = Duration::from_secs(5));
     write_and_sweep(&mut table, 2, "first");
@@ -466,10 +468,7 @@ fn merging_two_swept_clusters_loses_no_writes() {
         assert_eq!(table.get(node, "second").0, ["second"]);
         assert_eq!(table.get(node, "both").0, ["second", "first"]);
         let count = table.request(node, get("count"));
-        assert!(
-            matches!(count, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(4)), .. })),
-            "{count:?}"
-        );
+        assert_matches!(count, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(4)), .. }));
         assert!(table.get(node, "gone").0.is_empty());
         for (key, value) in [("strong:first", "first"), ("strong:second", "second"), ("strong:both", "first")]
         {
@@ -477,7 +476,7 @@ fn merging_two_swept_clusters_loses_no_writes() {
         }
     }
     assert!(table.count(Fact::MisfitDropped) > 0, "the lost value should be reported");
-    assert!(matches!(table.put(2, "strong:second", "again"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(2, "strong:second", "again"), Some(Outcome::Written { .. }));
     assert_eq!(table.get(3, "strong:second").0, ["again"]);
 }
 
@@ -488,7 +487,7 @@ fn merging_two_swept_clusters_loses_no_writes() {
 fn a_yielding_cluster_adopts_the_strong_prefixes_of_the_other_cluster() {
     let strong = |prefix: &str| StrongPrefixes::new([prefix.into()]);
     let mut table = Table::with(3, |config| config.strong = strong("lock:"));
-    assert!(matches!(table.put(2, "lock:a", "old"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(2, "lock:a", "old"), Some(Outcome::Written { .. }));
     let mut config = table.crash(1);
     table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
     table.partition(&[1]);
@@ -496,7 +495,7 @@ fn a_yielding_cluster_adopts_the_strong_prefixes_of_the_other_cluster() {
     table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(4));
     for key in ["a", "strong:a", "lock:a", "cfg:a"] {
-        assert!(matches!(table.put(1, key, "new"), Some(Outcome::Written { .. })), "{key}");
+        assert_matches!(table.put(1, key, "new"), Some(Outcome::Written { .. }), "{key}");
     }
     table.heal();
     table.advance(Duration::from_secs(60));

@@ -1,6 +1,8 @@
 //! Boundary tests for the value and sibling limits: the last request within a limit succeeds, and the first one over it
 //! is rejected.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::{SIBLINGS_BYTES_MAX, SIBLINGS_MAX, VALUE_MAX};
 use kvsim::base::time::Duration;
@@ -20,14 +22,14 @@ fn a_key_rejects_siblings_beyond_the_limit() {
     let mut table = Table::new(3);
     for number in 0..SIBLINGS_MAX {
         let outcome = add(&mut table, &number.to_string());
-        assert!(matches!(outcome, Outcome::Written { .. }), "{number}: {outcome:?}");
+        assert_matches!(outcome, Outcome::Written { .. }, "{number}: {outcome:?}");
     }
     let refused = Outcome::Rejected(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
     assert_eq!(add(&mut table, "one more"), refused);
     let (values, context) = table.get(2, "key");
     assert_eq!(values.len(), SIBLINGS_MAX);
     table.request(1, put_with("key", "reconciled", Some(context)));
-    assert!(matches!(add(&mut table, "one more"), Outcome::Written { .. }));
+    assert_matches!(add(&mut table, "one more"), Outcome::Written { .. });
 }
 
 #[test]
@@ -37,7 +39,7 @@ fn maximum_size_siblings_are_accepted_up_to_the_total_limit() {
     assert_eq!(add(&mut table, &"v".repeat(VALUE_MAX + 1)), refused);
     for number in 0..SIBLINGS_BYTES_MAX / VALUE_MAX {
         let outcome = add(&mut table, &number.to_string().repeat(VALUE_MAX));
-        assert!(matches!(outcome, Outcome::Written { .. }), "{number}: {outcome:?}");
+        assert_matches!(outcome, Outcome::Written { .. }, "{number}: {outcome:?}");
     }
     let refused = Outcome::Rejected(Rejection::Large { max: SIBLINGS_BYTES_MAX as u32 });
     assert_eq!(add(&mut table, "x"), refused);
@@ -54,7 +56,7 @@ fn a_node_with_a_lower_limit_still_stores_larger_values_and_can_shrink_them() {
     let value = Bytes::from("v".repeat(120 << 10).as_str());
     for field in ["a", "b", "c", "d"] {
         let outcome = table.request(1, edit("map", Some(field), Update::Assign(value.clone())));
-        assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Written { .. }));
     }
     assert_eq!(table.peek(2, "map"), table.peek(1, "map"));
     let refused = Some(Outcome::Rejected(Rejection::Large { max: 256 << 10 }));
@@ -62,9 +64,9 @@ fn a_node_with_a_lower_limit_still_stores_larger_values_and_can_shrink_them() {
     assert_eq!(table.request(2, more.clone()), refused);
     for field in ["a", "b"] {
         let outcome = table.request(2, edit("map", Some(field), Update::Clear));
-        assert!(matches!(outcome, Some(Outcome::Written { result: 1, .. })), "{outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Written { result: 1, .. }));
     }
-    assert!(matches!(table.request(2, more), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(2, more), Some(Outcome::Written { .. }));
 }
 
 /// A replica that was unreachable receives maximum-size values, either as hints or through repair.
@@ -83,7 +85,7 @@ fn maximum_size_values_reach_a_returning_replica() {
         table.partition(&[3]);
         for number in 0..8 {
             let outcome = table.put(1, &format!("{{key}}{number}"), &value);
-            assert!(matches!(outcome, Some(Outcome::Written { .. })), "{number}: {outcome:?}");
+            assert_matches!(outcome, Some(Outcome::Written { .. }), "{number}: {outcome:?}");
         }
         table.advance(Duration::from_secs(3));
         assert!(table.peek(3, "{key}0").is_empty());

@@ -1,5 +1,7 @@
 //! Tests for contexts that the coordinator cannot explain from its own copy of the key.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::{ClusterId, NodeId};
 use kvsim::base::time::Duration;
@@ -41,7 +43,7 @@ fn a_stale_coordinator_fetches_the_writes_of_a_long_context() {
     table.heal();
     assert!(open(&token).cloud().len() == MANY && table.peek(3, "key").is_empty());
     let outcome = table.request(3, put_with("key", "mine", Some(token)));
-    assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { .. }));
     let mut values = table.get(2, "key").0;
     values.sort();
     assert_eq!(values, ["mine", "theirs"]);
@@ -87,6 +89,6 @@ fn a_node_that_the_sweeps_have_left_behind_does_not_blame_the_context() {
         let write = put_with("key", "new", Some(token));
         let why = if was_member { Rejection::Unseen } else { Rejection::NO_COORDINATOR };
         assert_eq!(table.request(4, write.clone()), Some(Outcome::Rejected(why)));
-        assert!(matches!(table.request(2, write), Some(Outcome::Written { .. })));
+        assert_matches!(table.request(2, write), Some(Outcome::Written { .. }));
     }
 }

@@ -1,6 +1,8 @@
 //! Compares each operation's cost in frames, bytes and syncs with the minimum that the protocol requires. These tests
 //! also verify the table in the manual (`src/manual/operation_figures.md`).
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::ClusterId;
 use kvsim::causal::clock::Clock;
@@ -186,7 +188,7 @@ fn cost(table: &mut Table, node: u64, request: Request) -> Cost {
     table.delivered.clear();
     let syncs = table.syncs;
     let outcome = table.request(node, request);
-    assert!(matches!(outcome, Some(Outcome::Written { .. } | Outcome::Found { .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { .. } | Outcome::Found { .. }));
     let syncs = table.syncs - syncs;
     let mut cost = Cost { frames: 0, values: 0, syncs, bytes: 0, least: 0, in_headers: 0 };
     for (from, _, message) in table.delivered.iter().filter(|sent| is_of_an_operation(&sent.2)) {

@@ -1,5 +1,6 @@
 //! Tests for data corruption: how a node behaves when its disk no longer returns the data written to it.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use kvsim::base::id::NodeId;
@@ -236,7 +237,7 @@ fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
         [1, 2].into_iter().for_each(|node| restart(&mut table, node));
         table.advance(Duration::from_millis(3_000 + 100 * seed));
         table.partition(&[3]);
-        assert!(matches!(table.put(1, "precious", "value"), Some(Outcome::Written { acks: 2, .. })));
+        assert_matches!(table.put(1, "precious", "value"), Some(Outcome::Written { acks: 2, .. }));
         [1, 2].into_iter().for_each(|node| restart(&mut table, node));
         table.advance(Duration::from_secs(3));
         for number in 0..KEYS {
@@ -341,7 +342,7 @@ fn keys_damaged_on_all_replicas_are_lost_but_can_be_written_again() {
     assert!((1..=3).all(|node| damaged_tables(&table, node) == 0));
     assert!(table.count(Fact::DamageShared) > 0 && table.count(Fact::DamageRepaired) > 0);
     for key in lost {
-        assert!(matches!(table.put(1, &key, "again"), Some(Outcome::Written { .. })), "{key}");
+        assert_matches!(table.put(1, &key, "again"), Some(Outcome::Written { .. }), "{key}");
         assert_eq!(table.get(2, &key).0, ["again"]);
     }
 }

@@ -1,5 +1,7 @@
 //! Tests for a cluster that starts with one node and grows.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
@@ -25,9 +27,9 @@ fn with_fewer_members_than_replicas_named_levels_adapt_and_higher_numbers_are_re
         start(&mut table, members.into(), &[1]);
         for level in [Level::Quorum, Level::All, Level::Count(members)] {
             let written = table.request(1, at(put("k", "v"), level));
-            assert!(matches!(written, Some(Outcome::Written { acks, .. }) if acks == members), "{written:?}");
+            assert_matches!(written, Some(Outcome::Written { acks, .. }) if acks == members);
             let read = table.request(1, at(get("k"), level));
-            assert!(matches!(read, Some(Outcome::Found { .. })), "{level:?}: {read:?}");
+            assert_matches!(read, Some(Outcome::Found { .. }), "{level:?}: {read:?}");
         }
         for (request, knob) in [(put("refused", "v"), Knob::W), (get("k"), Knob::R)] {
             let refusal = Rejection::Unavailable { knob, usable: members, needed: members + 1 };

@@ -1,5 +1,7 @@
 //! Tests for sloppy quorums and hinted hand-off.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::member::gossip::Join;
 use kvsim::node::fact::Fact;
@@ -46,13 +48,13 @@ fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     // The write first waits a moment for the slow replica, which may know of a value that it must replace.
     table.advance(Duration::from_millis(200));
     let outcome = table.replies.get(&tag);
-    assert!(matches!(outcome, Some(Outcome::Written { acks: 2, hints: 1, durable: 1, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { acks: 2, hints: 1, durable: 1, .. }));
     let tag = table.ask(replicas[0], strict(put("{key}strict", "value")));
     table.deliver();
     assert_eq!(hints(&table), 2, "the stand-in should still store a hint");
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[1], Ok(()));
-    assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, hints: 0, durable: 2, .. }));
+    assert_matches!(table.replies[&tag], Outcome::Written { acks: 2, hints: 0, durable: 2, .. });
 }
 
 /// Two replicas have only just become unreachable and are not yet suspected. At first, no hints are stored for them. At
@@ -84,7 +86,7 @@ fn hints_wait_until_a_replica_has_synced_the_write() {
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[0], Ok(()));
     let reply = &table.replies[&tag];
-    assert!(matches!(reply, Outcome::Written { acks: 2, hints: 1, durable: 1, .. }), "{reply:?}");
+    assert_matches!(reply, Outcome::Written { acks: 2, hints: 1, durable: 1, .. });
     assert_eq!(hints(&table), 2);
 }
 
@@ -161,7 +163,7 @@ fn a_hint_that_counted_towards_w_is_exempt_from_the_age_limit() {
     table.partition(&replicas[1..]);
     table.advance(Duration::from_secs(8));
     let outcome = table.put(replicas[0], "key", "value");
-    assert!(matches!(outcome, Some(Outcome::Written { hints: 1.., durable: 1, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { hints: 1.., durable: 1, .. }));
     table.advance(Duration::from_secs(200));
     assert_eq!((hints(&table), table.count(Fact::HintDropped)), (2, 0));
     table.heal();
@@ -178,8 +180,9 @@ fn stored_hints_never_exceed_their_size_limit() {
     for number in 0..4 {
         // The hash tag maps all keys to the same slot, so they have the same replicas.
         let outcome = table.put(replicas[0], &format!("{{key}}{number}"), &"v".repeat(1000));
-        assert!(
-            matches!(outcome, Some(Outcome::Written { .. })),
+        assert_matches!(
+            outcome,
+            Some(Outcome::Written { .. }),
             "writes must continue when hints reach their limit"
         );
     }
@@ -282,7 +285,7 @@ fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     let (replicas, others) = table.replicas("key");
     table.partition(&[replicas[2]]);
     table.advance(Duration::from_secs(8));
-    assert!(matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. }));
     let keeper =
         others.into_iter().find(|node| table.nodes[node].look().status().hints > 0).expect("a stand-in");
     table.partition(&[keeper]);
@@ -318,7 +321,7 @@ fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
         table.partition(&[gone]);
         table.advance(Duration::from_secs(8));
         let by = before.iter().copied().find(|&node| node != gone).expect("another replica");
-        assert!(matches!(table.put(by, &key, "value"), Some(Outcome::Written { .. })));
+        assert_matches!(table.put(by, &key, "value"), Some(Outcome::Written { .. }));
         assert_eq!(hints(&table), 1);
         table.advance(Duration::from_secs(8));
         assert_eq!(
@@ -340,7 +343,7 @@ fn a_clean_shutdown_stores_hints_for_unfinished_writes() {
     let (replicas, _) = table.replicas("key");
     let (keeper, slow) = (replicas[0], replicas[2]);
     table.slow_disks.insert(slow);
-    assert!(matches!(table.put(keeper, "key", "value"), Some(Outcome::Written { acks: 2, .. })));
+    assert_matches!(table.put(keeper, "key", "value"), Some(Outcome::Written { acks: 2, .. }));
     table.close(keeper);
     let config = table.crash(keeper);
     table.boot(config).expect("it restarts");

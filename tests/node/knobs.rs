@@ -1,6 +1,8 @@
 //! Tests for request options. Each option must have its documented effect wherever it can be set, and must never be
 //! silently ignored.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
 use kvsim::node::consistency::{Consistency, Durability, Options};
@@ -195,7 +197,7 @@ fn a_forwarded_write_keeps_the_options_of_the_forwarding_node() {
     let tag = table.ask(others[0], put("key", "value"));
     table.advance(Duration::from_secs(3));
     let outcome = &table.replies[&tag];
-    assert!(matches!(outcome, Outcome::Unknown { needed: 3, unmet: Knob::W, .. }), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Unknown { needed: 3, unmet: Knob::W, .. });
 }
 
 #[test]
@@ -252,7 +254,7 @@ fn pw_does_not_count_hints() {
     assert!(table.count(Fact::HintStored) > 0 && !table.replies.contains_key(&tag));
     table.release_syncs(replicas[1], Ok(()));
     let reply = &table.replies[&tag];
-    assert!(matches!(reply, Outcome::Written { acks: 3, hints: 1, durable: 2, .. }), "{reply:?}");
+    assert_matches!(reply, Outcome::Written { acks: 3, hints: 1, durable: 2, .. });
 }
 
 /// All replicas acknowledge a write before syncing it and then lose it in a crash. The client has accepted that risk,
@@ -264,7 +266,7 @@ fn a_write_with_dw_0_can_be_lost_and_its_reply_says_so() {
     let dw = Some(Durability::Replicas(Level::Count(0)));
     let outcome =
         table.request(1, Request { options: Options { dw, ..Options::default() }, ..put("key", "v") });
-    assert!(matches!(outcome, Some(Outcome::Written { acks: 3, durable: 0, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { acks: 3, durable: 0, .. }));
     for node in 1..=3 {
         let config = table.crash(node);
         table.slow_disks.remove(&node);

@@ -1,5 +1,7 @@
 //! Tests with forwarded writes that arrive late, or that seem late because the nodes' wall clocks differ.
 
+use std::assert_matches;
+
 use kvsim::base::id::{NodeId, RequestId};
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
@@ -36,8 +38,8 @@ fn deliver_late(table: &mut Table, sender: u64, recipient: u64) {
     table.cut.insert((sender, recipient));
     table.advance(Duration::from_secs(3));
     table.heal();
-    assert!(matches!(table.put(recipient, "key", "last"), Some(Outcome::Written { .. })));
-    assert!(matches!(message, Message::ForwardUntil(..)));
+    assert_matches!(table.put(recipient, "key", "last"), Some(Outcome::Written { .. }));
+    assert_matches!(message, Message::ForwardUntil(..));
     table.step(recipient, Input::Peer { from, message });
     table.advance(Duration::from_secs(1));
 }
@@ -56,7 +58,7 @@ fn a_write_costs_an_extra_round_trip_only_if_the_recipients_clock_is_far_ahead()
     for (is_sender_ahead, questions) in [(true, 0), (false, 1)] {
         let (mut table, sender, recipient) = cluster();
         table.ahead.insert(if is_sender_ahead { sender } else { recipient }, HOUR);
-        assert!(matches!(table.put(sender, "key", "second"), Some(Outcome::Written { .. })));
+        assert_matches!(table.put(sender, "key", "second"), Some(Outcome::Written { .. }));
         assert_eq!(table.count(Fact::ForwardConfirmed), questions);
     }
 }
@@ -107,7 +109,7 @@ fn a_write_has_a_deadline_again_as_soon_as_a_closed_connection_has_been_replaced
     table.deliver();
     table.get(sender, "key");
     table.put(sender, "key", "second");
-    assert!(matches!(last_forward(&table), (to, Message::ForwardUntil(..)) if to == recipient));
+    assert_matches!(last_forward(&table), (to, Message::ForwardUntil(..)) if to == recipient);
 }
 
 /// By the time the node resumes, a sweep may have removed the key along with the record of the client's retry.

@@ -1,5 +1,7 @@
 //! Tests for key expiry.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::types::edit::Update;
@@ -53,11 +55,11 @@ fn changing_the_lifetime_of_a_key_keeps_its_value() {
     let (early, late) = (after(&table, 10), after(&table, 30));
     table.request(1, put("k", "5", Expiry::At(early))).expect("written");
     let expire = |until: Option<WallTime>| edit("k", None, Update::Expire(until));
-    assert!(matches!(table.request(2, expire(Some(late))), Some(Outcome::Written { result: 1, .. })));
-    assert!(matches!(
+    assert_matches!(table.request(2, expire(Some(late))), Some(Outcome::Written { result: 1, .. }));
+    assert_matches!(
         table.request(3, edit("k", None, Update::Count(2))),
         Some(Outcome::Written { result: 7, .. })
-    ));
+    );
     table.advance(Duration::from_secs(20));
     let view = View::Leaf(Leaf::Counter(7));
     match table.request(1, get("k")) {
@@ -67,7 +69,7 @@ fn changing_the_lifetime_of_a_key_keeps_its_value() {
     table.advance(Duration::from_secs(20));
     assert_eq!(values(&mut table, 2, "k"), []);
     let count = table.request(3, edit("k", None, Update::Count(2)));
-    assert!(matches!(count, Some(Outcome::Written { result: 2, .. })), "{count:?}");
+    assert_matches!(count, Some(Outcome::Written { result: 2, .. }));
 }
 
 /// A client extends a key's lifetime while one replica is cut off. No replica may delete the key when its original
@@ -130,10 +132,7 @@ fn a_write_during_the_deletion_of_an_expired_value_stays_visible() {
     [second, third].into_iter().for_each(|node| table.wake(node));
     assert_eq!(table.count(Fact::ExpiredDeleted), 1);
     let read = table.request(second, get("k"));
-    assert!(
-        matches!(&read, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1),
-        "{read:?}"
-    );
+    assert_matches!(&read, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1);
     table.advance(Duration::from_secs(10));
     assert!(table.peek(third, "k").is_deleted());
 }
@@ -167,7 +166,7 @@ fn a_replica_that_is_short_of_space_does_not_coordinate_an_edit() {
     table.request(2, edit("set", None, Update::TakeOut("x".into()))).expect("written");
     assert!(!table.peek(1, "set").is_deleted());
     let outcome = table.request(2, put("k", "v", Expiry::Keep));
-    assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { .. }));
 }
 
 #[test]
@@ -179,7 +178,7 @@ fn a_replica_that_has_missed_a_write_can_set_or_keep_its_expiry_time() {
     table.request(1 + home % 3, put("k", "v", Expiry::At(until))).expect("written");
     table.heal();
     let expired = table.request(home, edit("set", None, Update::Expire(Some(until))));
-    assert!(matches!(expired, Some(Outcome::Written { result: 1, .. })), "{expired:?}");
+    assert_matches!(expired, Some(Outcome::Written { result: 1, .. }));
     table.request(home, put("k", "w", Expiry::Keep)).expect("written");
     assert_eq!(values(&mut table, home, "k"), [("w".into(), Some(until))]);
 }
@@ -222,7 +221,7 @@ fn persisted_behind_a_partition() -> (Table, u64) {
     table.partition(&[first, second]);
     table.advance(Duration::from_secs(10));
     let persisted = table.request(third, edit("k", None, Update::Expire(None)));
-    assert!(matches!(persisted, Some(Outcome::Written { result: 1, .. })), "{persisted:?}");
+    assert_matches!(persisted, Some(Outcome::Written { result: 1, .. }));
     table.advance(Duration::from_secs(20));
     (table, first)
 }

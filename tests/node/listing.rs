@@ -1,5 +1,6 @@
 //! Tests for key listings: any node can list all keys in the cluster, page by page.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use kvsim::base::bytes::Bytes;
@@ -55,7 +56,7 @@ fn every_node_lists_every_key_with_its_type_exactly_once() {
     table.put(1, "gone", "v").expect("written");
     let command = Command::Delete { context: None };
     let delete = Request { key: "gone".into(), command, options: Options::default(), id: None };
-    assert!(matches!(table.request(2, delete), Some(Outcome::Written { result: 1, .. })));
+    assert_matches!(table.request(2, delete), Some(Outcome::Written { result: 1, .. }));
     for (node, max) in [(1, 1000), (2, 7), (5, 1)] {
         let (keys, pages) = list(&mut table, node, max);
         assert_eq!(keys.len(), written.len(), "each key should be listed exactly once");
@@ -79,7 +80,7 @@ fn a_listing_is_complete_and_up_to_date_with_one_replica_unreachable() {
     let wanted = BTreeSet::from(["stays".to_string(), "new".to_string()]);
     assert_eq!(names(list(&mut table, 2, 10).0), wanted);
     let alone = page(&mut table, 3, (Slot(0), Bytes::default()), 10);
-    assert!(matches!(alone, Outcome::Rejected(Rejection::Timeout { .. })), "{alone:?}");
+    assert_matches!(alone, Outcome::Rejected(Rejection::Timeout { .. }));
     table.heal();
     assert_eq!(names(list(&mut table, 3, 10).0), wanted);
 }
@@ -97,7 +98,7 @@ fn a_listing_includes_hinted_writes() {
     table.put(keeper, "{key}new", "v").expect("written by stand-ins");
     let command = Command::Delete { context: None };
     let delete = Request { key: "{key}old".into(), command, options: Options::default(), id: None };
-    assert!(matches!(table.request(keeper, delete), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(keeper, delete), Some(Outcome::Written { .. }));
     table.heal();
     // The hints cannot be delivered yet.
     table.cut = others[1..].iter().flat_map(|&one| replicas.iter().map(move |&other| (one, other))).collect();
@@ -149,7 +150,7 @@ fn a_listing_resends_lost_requests() {
     table.deliver();
     table.heal();
     table.advance(Duration::from_millis(300));
-    assert!(matches!(table.replies.get(&7), Some(Outcome::Listed(_))));
+    assert_matches!(table.replies.get(&7), Some(Outcome::Listed(_)));
 }
 
 /// A delete with a context takes over the stamp of the value, so the stamps do not show which of the two came last.

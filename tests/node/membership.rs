@@ -1,6 +1,8 @@
 //! Tests for failure detection. A single faulty or lying node cannot cause a member to be declared down. After a
 //! partition, the nodes reconnect automatically.
 
+use std::assert_matches;
+
 use kvsim::base::id::{Generation, NodeId};
 use kvsim::base::time::Duration;
 use kvsim::member::gossip::{Accusation, Gossip};
@@ -173,7 +175,7 @@ fn a_restarted_node_remembers_the_members() {
 fn nodes_that_have_just_died_can_be_declared_lost() {
     let mut table = Table::new(5);
     let keys: Vec<String> = (0..100).map(|number| format!("k{number}")).collect();
-    keys.iter().for_each(|key| assert!(matches!(table.put(1, key, "v"), Some(Outcome::Written { .. }))));
+    keys.iter().for_each(|key| assert_matches!(table.put(1, key, "v"), Some(Outcome::Written { .. })));
     table.advance(Duration::from_secs(2));
     for dead in [3, 4] {
         table.crash(dead);
@@ -189,7 +191,7 @@ fn nodes_that_have_just_died_can_be_declared_lost() {
         assert!(placement.layout().nodes().eq([1, 2, 5].map(NodeId)) && !placement.history().is_changing());
         for key in &keys {
             let read = table.request(node, at(get(key), Level::Quorum));
-            assert!(matches!(read, Some(Outcome::Found { values, .. }) if values.len() == 1), "{key}");
+            assert_matches!(read, Some(Outcome::Found { values, .. }) if values.len() == 1, "{key}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests for dot assignment: a replica keeps its actor for a key across crashes, so the key's clock stays small. The
 //! replica never assigns the same dot twice, even though any crash may lose some of its own writes.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::base::bytes::Bytes;
@@ -77,7 +78,7 @@ fn after_a_crash_the_first_write_by_a_spare_actor_waits_for_responsive_replicas_
         table.advance(Duration::from_secs(12));
         table.delivered.clear();
         let outcome = table.request(replicas[0], put_with("key", "value", Some(Bytes::default())));
-        assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Written { .. }));
         let queries = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Fetch { .. }));
         queries.map(|&(_, to, _)| to).collect::<Vec<u64>>()
     };

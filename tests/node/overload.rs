@@ -1,5 +1,7 @@
 //! Overload tests: a node rejects excess requests immediately instead of letting them time out.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Outcome, Rejection};
@@ -21,7 +23,7 @@ fn requests_over_the_open_operation_limit_are_rejected_immediately() {
     assert!(open.iter().all(|tag| !table.replies.contains_key(tag)), "open requests must stay pending");
     table.heal();
     table.advance(Duration::from_secs(3));
-    assert!(matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. }));
 }
 
 /// If a node's disk hangs, the node's clients can still write because another replica takes over.
@@ -33,7 +35,7 @@ fn writes_over_the_unsynced_write_limit_are_forwarded() {
     let tags: Vec<u64> =
         (0..4).map(|n| table.ask(replicas[0], at(put(&format!("{{key}}{n}"), "v"), Level::All))).collect();
     table.deliver();
-    assert!(matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. }));
     assert_eq!((table.count(Fact::BacklogFull), table.count(Fact::WritePassedOn)), (1, 1));
     table.release_syncs(replicas[0], Ok(()));
     assert!(tags.iter().all(|tag| matches!(table.replies[tag], Outcome::Written { .. })));
@@ -55,7 +57,7 @@ fn a_write_is_rejected_and_not_applied_if_every_replica_has_a_full_backlog() {
         assert!(table.peek(node, "{key}4").is_empty(), "n{node}");
         table.release_syncs(node, Ok(()));
     }
-    assert!(matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. }));
 }
 
 /// A replica with a slow disk rejects excess writes immediately, so the coordinator does not have to wait for a
@@ -66,16 +68,16 @@ fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[2]);
     for n in 0..4 {
-        assert!(matches!(table.put(replicas[0], &format!("{{key}}{n}"), "v"), Some(Outcome::Written { .. })));
+        assert_matches!(table.put(replicas[0], &format!("{{key}}{n}"), "v"), Some(Outcome::Written { .. }));
     }
     let refused = table.request(replicas[0], at(put("{key}4", "v"), Level::All));
-    assert!(matches!(refused, Some(Outcome::Unknown { acks: 2, needed: 3, .. })), "{refused:?}");
+    assert_matches!(refused, Some(Outcome::Unknown { acks: 2, needed: 3, .. }));
     assert_eq!(table.count(Fact::StoreRefused), 1);
     let tag = table.ask(replicas[1], at(put("{key}5", "v"), Level::All));
     table.deliver();
     assert!(!table.replies.contains_key(&tag), "an accepted write must wait for the disk");
     table.release_syncs(replicas[2], Ok(()));
-    assert!(matches!(table.replies[&tag], Outcome::Written { acks: 3, .. }));
+    assert_matches!(table.replies[&tag], Outcome::Written { acks: 3, .. });
     // The replica that rejected the write later receives it through a hint.
     assert!(table.peek(replicas[2], "{key}4").is_empty());
     table.advance(Duration::from_secs(5));
@@ -97,7 +99,7 @@ fn the_backlog_limit_also_applies_to_reads_waiting_for_a_sync() {
     // Three reads and one write are queued at each of the other replicas, using up this coordinator's share of the
     // limit.
     let refused = table.request(replicas[0], one());
-    assert!(matches!(refused, Some(Outcome::Rejected(Rejection::Timeout { .. }))), "{refused:?}");
+    assert_matches!(refused, Some(Outcome::Rejected(Rejection::Timeout { .. })));
     table.release_syncs(replicas[1], Ok(()));
     assert!(open.iter().all(|tag| matches!(table.replies[tag], Outcome::Found { .. })));
 }
@@ -152,9 +154,5 @@ fn the_only_replica_takes_a_write_if_its_client_can_wait_for_a_slow_disk() {
     table.advance(Duration::from_secs(1));
     table.release_syncs(replicas[0], Ok(()));
     table.advance(Duration::from_secs(1));
-    assert!(
-        matches!(table.replies.get(&tag), Some(Outcome::Written { .. })),
-        "{:?}",
-        table.replies.get(&tag)
-    );
+    assert_matches!(table.replies.get(&tag), Some(Outcome::Written { .. }), "{:?}", table.replies.get(&tag));
 }

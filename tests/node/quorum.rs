@@ -1,5 +1,7 @@
 //! Tests for R and W: which responses count, and when.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::{KEY_MAX, VALUE_DEFAULT_MAX};
 use kvsim::base::time::Duration;
@@ -26,7 +28,7 @@ fn a_write_is_acknowledged_only_once_it_is_on_w_disks() {
     table.release_syncs(replicas[1], Ok(()));
     assert!(!table.replies.contains_key(&tag), "one disk should not be a quorum");
     table.release_syncs(replicas[2], Ok(()));
-    assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, .. }), "{:?}", table.replies[&tag]);
+    assert_matches!(table.replies[&tag], Outcome::Written { acks: 2, .. }, "{:?}", table.replies[&tag]);
 }
 
 #[test]
@@ -48,15 +50,15 @@ fn a_strict_write_counts_a_wiped_replica_only_together_with_all_the_others() {
     primary.options.pw = Some(Level::Quorum);
     table.advance(Duration::from_secs(5));
     let early = table.request(1, primary);
-    assert!(matches!(early, Some(Outcome::Unknown { acks: 1, needed: 2, unmet: Knob::Pw, .. })), "{early:?}");
-    assert!(matches!(outcome(&mut table, put("key", "2")), Outcome::Written { acks: 2, .. }));
+    assert_matches!(early, Some(Outcome::Unknown { acks: 1, needed: 2, unmet: Knob::Pw, .. }));
+    assert_matches!(outcome(&mut table, put("key", "2")), Outcome::Written { acks: 2, .. });
     table.heal();
     table.advance(Duration::from_secs(3));
     let config = table.crash(2);
     table.disks.insert(2, SimDisk::new());
     table.boot(config).expect("it starts");
     let all = outcome(&mut table, strict(at(put("key", "3"), Level::All)));
-    assert!(matches!(all, Outcome::Written { acks: 3, .. }), "{all:?}");
+    assert_matches!(all, Outcome::Written { acks: 3, .. });
 }
 
 /// The network delivers a write twice. The second copy is a no-op, but its acknowledgement must wait, because the first
@@ -100,7 +102,7 @@ fn a_read_needs_r_responses_even_for_a_missing_key() {
     assert_eq!(table.request(replicas[0], get("key")), None, "one reply should not be a quorum");
     table.advance(Duration::from_secs(3));
     let one = table.request(replicas[0], at(get("key"), Level::One));
-    assert!(matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty()));
+    assert_matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty());
 }
 
 #[test]
@@ -174,7 +176,7 @@ fn a_forwarded_write_is_resent_to_the_same_replica_if_no_reply_arrives() {
         table.heal();
         table.advance(Duration::from_millis(200));
         let reply = &table.replies[&tag];
-        assert!(matches!(reply, Outcome::Written { .. }), "{reply:?}");
+        assert_matches!(reply, Outcome::Written { .. });
         let repeated = usize::from(reply_is_lost);
         assert_eq!((table.count(Fact::ForwardedAgain), table.count(Fact::ForwardRepeated)), (1, repeated));
         assert_eq!(table.get(replicas[1], "key").0, ["second", "first"], "the write must be applied once");
@@ -214,7 +216,7 @@ fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds
     table.put(others[0], "key", "third");
     assert_eq!(table.count(Fact::StaleForward), 1, "the third write should carry the current generation");
     table.advance(Duration::from_secs(3));
-    assert!(matches!(table.put(others[0], "key", "fourth"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(others[0], "key", "fourth"), Some(Outcome::Written { .. }));
 }
 
 /// The coordinator knows more about a forwarded write's outcome than the forwarding node does, so the coordinator must
@@ -229,7 +231,7 @@ fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
     let tag = table.ask(others[0], strict(put("key", "slow")));
     table.advance(Duration::from_secs(3));
     let reply = &table.replies[&tag];
-    assert!(matches!(reply, Outcome::Unknown { acks: 1, needed: 2, write: Some(_), .. }), "{reply:?}");
+    assert_matches!(reply, Outcome::Unknown { acks: 1, needed: 2, write: Some(_), .. });
 }
 
 /// One node cannot reach a replica, but all other nodes can, so the replica is not declared down. The first write that
@@ -325,11 +327,11 @@ fn keys_and_values_of_invalid_length_are_rejected() {
     let long = "k".repeat(KEY_MAX + 1);
     let outcome = table.put(1, &long, "value");
     assert_eq!(outcome, Some(Outcome::Rejected(Rejection::KeyLength { max: KEY_MAX as u32 })));
-    assert!(matches!(table.put(1, "", "v"), Some(Outcome::Rejected(Rejection::KeyLength { .. }))));
+    assert_matches!(table.put(1, "", "v"), Some(Outcome::Rejected(Rejection::KeyLength { .. })));
     let max = VALUE_DEFAULT_MAX as u32;
     let outcome = table.put(1, "key", &"v".repeat(VALUE_DEFAULT_MAX + 1));
     assert_eq!(outcome, Some(Outcome::Rejected(Rejection::ValueLength { max })));
-    assert!(matches!(table.put(1, "key", &"v".repeat(VALUE_DEFAULT_MAX)), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(1, "key", &"v".repeat(VALUE_DEFAULT_MAX)), Some(Outcome::Written { .. }));
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Tests for read guarantees: a read never returns anything that a later read could miss, or anything older than what
 //! its client has already seen.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::ClusterId;
 use kvsim::base::time::Duration;
@@ -35,7 +37,7 @@ fn with_a_failed_write() -> (Table, Vec<u64>) {
     table.put(replicas[0], "key", "old");
     table.partition(&replicas[..1]);
     let one = strict(at(put("key", "new"), Level::One));
-    assert!(matches!(table.request(replicas[0], one), Some(Outcome::Written { acks: 1, .. })));
+    assert_matches!(table.request(replicas[0], one), Some(Outcome::Written { acks: 1, .. }));
     table.heal();
     (table, replicas)
 }

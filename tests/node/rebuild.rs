@@ -2,6 +2,7 @@
 //! mistake its new writes for the lost ones and drop acknowledged data. The `kv679` tests reproduce the cases that
 //! Riak's developers found one by one (Riak issue 679). The final tests cover rebuilding after disk loss.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use kvsim::base::bytes::Bytes;
@@ -233,7 +234,7 @@ fn a_write_to_a_key_with_a_full_clock_is_rejected() {
 fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
     table.partition(&[3]);
-    assert!(matches!(table.put(1, "key", "value"), Some(Outcome::Written { acks: 2, .. })));
+    assert_matches!(table.put(1, "key", "value"), Some(Outcome::Written { acks: 2, .. }));
     let config = table.crash(1);
     table.disks.insert(1, SimDisk::new());
     table.heal();
@@ -245,7 +246,7 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
         let tag = table.ask(node, get("key"));
         table.advance(Duration::from_secs(3));
         let reply = &table.replies[&tag];
-        assert!(matches!(reply, Outcome::Rejected(_)), "through n{node}: {reply:?}");
+        assert_matches!(reply, Outcome::Rejected(_), "through n{node}: {reply:?}");
     }
     // The cluster still accepts writes. The node with the new disk must not coordinate them, but it does store them, so
     // its acknowledgements count.

@@ -1,6 +1,8 @@
 //! Tests for retries: a client that receives no reply resends its write, to the same coordinator or a different one. A
 //! different coordinator might be unaware of the first attempt.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
 use kvsim::base::rng::Stream;
@@ -124,7 +126,7 @@ fn a_first_attempt_does_not_reappear_after_its_retry_is_overwritten() {
     for &node in &replicas {
         assert_eq!(table.get(node, "key").0, ["newer"], "at n{node}");
         let set = table.request(node, get("{key}set"));
-        assert!(matches!(&set, Some(Outcome::Found { values, .. }) if values.is_empty()), "{set:?}");
+        assert_matches!(&set, Some(Outcome::Found { values, .. }) if values.is_empty());
     }
     table.advance(Duration::from_secs(30));
     let held: Vec<_> = replicas.iter().map(|&node| table.peek(node, "key")).collect();

@@ -1,5 +1,7 @@
 //! Tests for concurrent writes, contexts and deletes.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
@@ -13,7 +15,7 @@ fn with_siblings() -> (Table, Vec<u64>) {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("cart");
     table.partition(&[replicas[2]]);
-    assert!(matches!(table.put(replicas[0], "cart", "milk"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], "cart", "milk"), Some(Outcome::Written { .. }));
     table.request(replicas[2], at(put("cart", "eggs"), Level::One));
     table.heal();
     table.advance(Duration::from_secs(5));
@@ -43,10 +45,10 @@ fn a_write_takes_a_second_round_only_if_its_coordinator_missed_an_earlier_write(
     let mut table = Table::new(3);
     table.partition(&[3]);
     let first = table.put(1, "cart", "milk");
-    assert!(matches!(first, Some(Outcome::Written { rounds: 1, .. })), "{first:?}");
+    assert_matches!(first, Some(Outcome::Written { rounds: 1, .. }));
     table.heal();
     let second = table.put(3, "cart", "bread");
-    assert!(matches!(second, Some(Outcome::Written { rounds: 2, .. })), "{second:?}");
+    assert_matches!(second, Some(Outcome::Written { rounds: 2, .. }));
 }
 
 /// A write that leaves no siblings must not emit `SiblingCreated`, because simulation reports count this fact and
@@ -98,7 +100,7 @@ fn a_deleted_key_stays_deleted_when_a_stale_replica_returns() {
     for node in 1..=3 {
         assert!(table.get(node, "key").0.is_empty());
         let one = table.request(node, at(get("key"), Level::One));
-        assert!(matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty()), "at n{node}");
+        assert_matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty(), "at n{node}");
     }
 }
 

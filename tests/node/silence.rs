@@ -1,5 +1,7 @@
 //! Tests with unresponsive replicas. Stand-ins take over long before the cluster declares these replicas down.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Outcome, Rejection};
@@ -29,7 +31,7 @@ fn silent_replicas_are_skipped_long_before_gossip_declares_them_down() {
     table.advance(Duration::from_millis(200));
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
     // The coordinator now treats both replicas as silent, so subsequent requests do not wait for them at all.
-    assert!(matches!(table.put(replicas[0], "key", "newer"), Some(Outcome::Written { durable: 1, .. })));
+    assert_matches!(table.put(replicas[0], "key", "newer"), Some(Outcome::Written { durable: 1, .. }));
     assert_eq!(table.get(replicas[0], "key").0, ["newer"]);
     assert_eq!(table.count(Fact::MemberDown), 0);
 }
@@ -48,8 +50,9 @@ fn a_plain_write_replaces_all_earlier_writes_even_if_some_replicas_missed_them()
                 table.partition(&[missing]);
                 let value = format!("value {turn}");
                 let outcome = table.put(replicas[turn], "key", &value);
-                assert!(
-                    matches!(outcome, Some(Outcome::Written { .. })),
+                assert_matches!(
+                    outcome,
+                    Some(Outcome::Written { .. }),
                     "{nodes} {choice} {turn}: {outcome:?}"
                 );
                 table.heal();
@@ -73,7 +76,7 @@ fn a_read_finds_a_write_that_exists_only_as_hints() {
     table.partition(&replicas);
     table.advance(Duration::from_secs(8));
     let outcome = table.put(others[0], "key", "value");
-    assert!(matches!(outcome, Some(Outcome::Written { hints: 2.., durable: 0, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { hints: 2.., durable: 0, .. }));
     let keeps = |node: &u64| table.nodes[node].look().status().hints > 0;
     let (keepers, free): (Vec<u64>, Vec<u64>) = others.iter().partition(|node| keeps(node));
     assert_eq!((keepers.len(), free.len()), (3, 1));
@@ -108,7 +111,7 @@ fn a_request_to_the_only_stand_in_is_retried() {
         table.cut.retain(|one| !link.contains(one));
         table.advance(Duration::from_millis(400));
         let reply = table.replies.get(&op);
-        assert!(matches!(reply, Some(Outcome::Written { .. } | Outcome::Found { .. })), "{reply:?}");
+        assert_matches!(reply, Some(Outcome::Written { .. } | Outcome::Found { .. }));
     }
 }
 
@@ -183,7 +186,7 @@ fn a_node_that_resumes_does_not_coordinate_the_writes_that_timed_out_meanwhile()
     table.put_to_sleep(3);
     keys.iter().for_each(|key| _ = table.ask(1, put(key, "timed out")));
     table.advance(Duration::from_secs(20));
-    keys.iter().for_each(|key| assert!(matches!(table.put(2, key, "last"), Some(Outcome::Written { .. }))));
+    keys.iter().for_each(|key| assert_matches!(table.put(2, key, "last"), Some(Outcome::Written { .. })));
     table.wake(3);
     table.advance(Duration::from_secs(10));
     assert!(table.count(Fact::ForwardQuestioned) > 0, "no write was forwarded to the suspended node");
@@ -201,6 +204,6 @@ fn forwarded_writes_succeed_right_after_all_nodes_have_restarted() {
     table.advance(Duration::from_millis(100));
     for (node, key) in (1..=8).flat_map(|node| keys.iter().map(move |key| (node, key))) {
         let outcome = table.put(node, key, "second");
-        assert!(matches!(outcome, Some(Outcome::Written { .. })), "n{node}, {key}: {outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Written { .. }), "n{node}, {key}: {outcome:?}");
     }
 }

@@ -1,6 +1,8 @@
 //! Tests for writes to a key whose replicas are all unreachable. Another node coordinates these writes as a stand-in,
 //! and the reachable nodes store hints for the replicas.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::{ClusterId, RequestId};
 use kvsim::base::time::Duration;
@@ -69,7 +71,7 @@ fn a_stand_in_recognises_a_retry() {
 fn two_stand_ins_accept_a_write_when_no_replica_is_reachable() {
     let (mut table, replicas, others) = alone();
     let outcome = table.put(others[0], "key", "value");
-    assert!(matches!(outcome, Some(Outcome::Written { acks: 2, hints: 2, durable: 0, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { acks: 2, hints: 2, durable: 0, .. }));
     assert_eq!(
         hints(&table, &others),
         [2, 1],
@@ -109,7 +111,7 @@ fn a_reachable_replica_takes_precedence_over_a_stand_in() {
     table.partition(&replicas[1..]);
     table.advance(Duration::from_secs(8));
     let outcome = table.put(others[0], "key", "value");
-    assert!(matches!(outcome, Some(Outcome::Written { durable: 1, .. })), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Written { durable: 1, .. }));
     assert_eq!(table.count(Fact::StoodIn), 0);
 }
 

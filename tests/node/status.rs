@@ -1,5 +1,7 @@
 //! Tests for what `kvnode cluster status` and `kvnode cluster plan` tell an operator.
 
+use std::assert_matches;
+
 use kvsim::base::id::{NodeId, Slot, Zone};
 use kvsim::base::limits::SLOTS;
 use kvsim::base::time::Duration;
@@ -557,7 +559,7 @@ fn a_member_regains_its_vote_while_a_shared_host_is_held_back() {
     wipe_one_and_stop_another(&mut table);
     let (reply, text) = status(&table);
     assert!(reply["replicas_now"] == 3 && !text.contains("cannot vote"), "{text}");
-    assert!(matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(1, "strong:k", "v"), Some(Outcome::Written { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests for strong keys: what a change costs, and what happens if its coordinator fails partway through.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
 use kvsim::base::time::{Duration, WallTime};
@@ -17,7 +19,7 @@ const KEY: &str = "strong:key";
 fn cluster() -> (Table, [u64; 3]) {
     let mut table = Table::new(3);
     let replicas: [u64; 3] = table.replicas(KEY).0.try_into().expect("three replicas");
-    assert!(matches!(table.put(replicas[0], KEY, "old"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[0], KEY, "old"), Some(Outcome::Written { .. }));
     (table, replicas)
 }
 
@@ -65,14 +67,14 @@ fn a_change_takes_one_round_trip_and_one_sync_but_a_read_needs_no_sync() {
 #[test]
 fn a_swap_changes_the_value_only_if_its_condition_is_met() {
     let (mut table, [_, node, _]) = cluster();
-    assert!(matches!(table.request(node, swap(Some("no"), Some(false))), Some(Outcome::Found { .. })));
+    assert_matches!(table.request(node, swap(Some("no"), Some(false))), Some(Outcome::Found { .. }));
     assert_eq!(old_value(table.request(node, swap(None, Some(true)))), Bytes::from("old"));
     assert_eq!(
         table.request(node, swap(Some("no"), Some(true))),
         Some(Outcome::Rejected(Rejection::Changed))
     );
     let created = table.request(node, swap(Some("new"), Some(false)));
-    assert!(matches!(created, Some(Outcome::Written { result: 0, .. })), "{created:?}");
+    assert_matches!(created, Some(Outcome::Written { result: 0, .. }));
     assert_eq!(table.get(node, KEY).0, ["new"]);
 }
 
@@ -82,7 +84,7 @@ fn a_retried_append_is_applied_once_and_an_oversized_append_is_rejected() {
     let append =
         Request { id: Some(RequestId { client: 1, number: 1 }), ..alter(Alteration::Append("er".into())) };
     for node in replicas {
-        assert!(matches!(table.request(node, append.clone()), Some(Outcome::Written { result: 5, .. })));
+        assert_matches!(table.request(node, append.clone()), Some(Outcome::Written { result: 5, .. }));
     }
     let max = table.nodes[&1].look().config().value_max;
     let outcome = table.request(1, alter(Alteration::Append(vec![0; max as usize].into())));
@@ -157,7 +159,7 @@ fn an_unfinished_change_is_visible_to_every_majority_once_it_has_been_read() {
 fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_change() {
     let (mut table, [home, one, other]) = cluster();
     table.partition(&[home]);
-    assert!(matches!(await_outcome(&mut table, home, put(KEY, "new")), Outcome::Unknown { .. }));
+    assert_matches!(await_outcome(&mut table, home, put(KEY, "new")), Outcome::Unknown { .. });
     table.advance(Duration::from_secs(20));
     let create = put_with(KEY, "created", Some("0".into()));
     assert_eq!(await_outcome(&mut table, one, create), Outcome::Rejected(Rejection::Changed));
@@ -172,7 +174,7 @@ fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_c
 fn only_single_replica_reads_succeed_without_a_majority() {
     let (mut table, [_, node, _]) = cluster();
     table.partition(&[node]);
-    assert!(matches!(await_outcome(&mut table, node, get(KEY)), Outcome::Rejected(_)));
+    assert_matches!(await_outcome(&mut table, node, get(KEY)), Outcome::Rejected(_));
     assert_eq!(value(await_outcome(&mut table, node, at(get(KEY), Level::One))), Bytes::from("old"));
 }
 
@@ -189,7 +191,7 @@ fn a_change_takes_three_round_trips_once_the_home_is_known_to_be_silent() {
     assert_eq!(table.put(next, KEY, "lost"), None);
     table.advance(PATIENCE_MAX);
     table.delivered.clear();
-    assert!(matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. }));
     let asked = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Register { .. }));
     assert_eq!(asked.count(), 3, "expected a rejected prepare, a successful prepare and a vote");
 }
@@ -211,7 +213,7 @@ fn a_sweep_removes_the_promises_for_keys_that_never_had_a_value() {
     assert_eq!(table.engine_keys(2, PROMISES), 1);
     table.advance(Duration::from_secs(30));
     assert_eq!(table.engine_keys(2, PROMISES), 0);
-    assert!(matches!(table.put(1, KEY, "new"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(1, KEY, "new"), Some(Outcome::Written { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests for sweeps: the cluster removes the tombstones of deleted keys, and no deleted value reappears.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kvsim::base::bytes::Bytes;
@@ -34,7 +35,7 @@ fn delete(table: &mut Table, node: u64, key: &str) {
     };
     let command = Command::Delete { context: Some(context) };
     let request = Request { key: Bytes::from(key), command, options: Options::default(), id: None };
-    assert!(matches!(table.request(node, request), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(node, request), Some(Outcome::Written { .. }));
 }
 
 /// Returns the nodes that store any data for the key.
@@ -58,7 +59,7 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     // A client that has seen the deleted value can still read and write the key.
     let read = Request { command: Command::Get { context: Some(context.clone()) }, ..get("key") };
     let outcome = table.request(2, at(read, Level::One));
-    assert!(matches!(&outcome, Some(Outcome::Found { values, .. }) if values.is_empty()), "{outcome:?}");
+    assert_matches!(&outcome, Some(Outcome::Found { values, .. }) if values.is_empty());
     table.put(3, "key", "again");
     for node in 1..=3 {
         assert_eq!(table.get(node, "key").0, ["again"]);
@@ -100,7 +101,7 @@ fn a_counter_that_rests_between_sweeps_keeps_one_part_per_replica() {
     let mut table = table();
     for turn in 0..9 {
         let outcome = table.request(1 + turn % 3, edit("counter", None, Update::Count(1)));
-        assert!(matches!(outcome, Some(Outcome::Written { result, .. }) if result == turn as i64 + 1));
+        assert_matches!(outcome, Some(Outcome::Written { result, .. }) if result == turn as i64 + 1);
         table.put(1, "key", "value");
         delete(&mut table, 1, "key");
         table.advance(Duration::from_secs(30));
@@ -120,7 +121,7 @@ fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
     let delete = Request { command: Command::Delete { context: None }, ..get("counter") };
     table.request(a, count(5));
     table.cut.extend([(a, b), (b, a), (a, c), (c, a)]);
-    assert!(matches!(table.request(b, strict(delete)), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(b, strict(delete)), Some(Outcome::Written { .. }));
     // The hint for the delete expires, and the sweep proceeds until it has to compare `a` with the other replicas.
     table.advance(Duration::from_secs(60));
 
@@ -139,7 +140,7 @@ fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
     table.heal();
     table.advance(Duration::from_secs(30));
     let found = table.request(a, get("counter"));
-    assert!(matches!(found, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(1)), .. })), "{found:?}");
+    assert_matches!(found, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(1)), .. }));
 }
 
 /// The record of a deleted counter is larger than the counter was.
@@ -198,10 +199,7 @@ fn a_delete_with_a_context_does_not_hide_a_value_that_it_has_not_seen() {
     table.put(2, "key", "written meanwhile");
     table.request(1, Request { command: Command::Delete { context: Some(context) }, ..get("key") });
     let found = table.request(3, get("key"));
-    assert!(
-        matches!(&found, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1),
-        "{found:?}"
-    );
+    assert_matches!(&found, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1);
 }
 
 /// A node must preserve its floor, because it cannot restore the floor from another replica.
@@ -415,7 +413,7 @@ fn a_replica_that_is_short_of_space_refuses_values_from_coordinators_that_have_r
     table.disks.get_mut(&3).expect("three nodes").set_capacity(Some(400_000));
     for number in 0..300 {
         let outcome = table.put(1, &format!("k{number}"), &noise(2_000, number));
-        assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Written { .. }));
     }
     assert!(table.count(Fact::SpaceShort) > 0);
     assert_eq!(table.count(Fact::ReserveReleased), 0, "a full disk would have needed the reserve");
@@ -458,7 +456,7 @@ fn an_old_copy_of_a_disk_that_starts_beside_a_restarted_peer_loses_no_new_write(
         table.advance(Duration::from_secs(5));
     }
     table.advance(Duration::from_secs(20));
-    assert!(matches!(table.put(3, "new", "value"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(3, "new", "value"), Some(Outcome::Written { .. }));
     assert_eq!(storing(&mut table, "new"), [1, 2, 3]);
 }
 

@@ -1,5 +1,6 @@
 //! The test cluster: nodes, their simulated disks, the frames in flight, and a shared clock.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kvsim::base::bytes::Bytes;
@@ -150,7 +151,7 @@ impl Table {
     /// Writes `value` to `count` keys and returns the keys.
     pub fn fill(&mut self, count: usize, value: &str) -> Vec<String> {
         let keys: Vec<String> = (0..count).map(|number| format!("k{number}")).collect();
-        keys.iter().for_each(|key| assert!(matches!(self.put(1, key, value), Some(Outcome::Written { .. }))));
+        keys.iter().for_each(|key| assert_matches!(self.put(1, key, value), Some(Outcome::Written { .. })));
         keys
     }
 

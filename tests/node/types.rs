@@ -1,5 +1,7 @@
 //! Tests for convergent types: several coordinators concurrently edit counters, sets, registers and maps.
 
+use std::assert_matches;
+
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::{NodeId, RequestId};
 use kvsim::base::limits::EDITS_MAX;
@@ -159,7 +161,7 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
     // This replica will miss the delete, so its next increment will also carry its earlier increments.
     table.request(replicas[2], edit("user", Some("visits"), Update::Count(10)));
     table.partition(&[replicas[2]]);
-    assert!(matches!(table.request(replicas[0], delete("user", None)), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(replicas[0], delete("user", None)), Some(Outcome::Written { .. }));
     assert_eq!(leaf(&mut table, replicas[0], "user"), None);
     table.request(replicas[2], at(edit("user", Some("visits"), Update::Count(1)), Level::One));
     table.request(replicas[2], at(edit("user", Some("tags"), Update::Add(Bytes::from("x"))), Level::One));
@@ -192,9 +194,9 @@ fn type_conflicts_cause_errors_until_the_key_is_overwritten() {
         assert_eq!(table.request(node, get("key")), mixed, "at n{node}");
     }
     assert_eq!(table.count(Fact::TypesMixed), 3);
-    assert!(matches!(table.put(replicas[1], "key", "new"), Some(Outcome::Written { .. })));
+    assert_matches!(table.put(replicas[1], "key", "new"), Some(Outcome::Written { .. }));
     assert_eq!(table.get(replicas[0], "key").0, ["new"]);
-    assert!(matches!(table.request(replicas[0], delete("key", None)), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(replicas[0], delete("key", None)), Some(Outcome::Written { .. }));
     assert_eq!(result(table.request(replicas[1], count("key", 4))), 4, "a delete should clear the type");
 }
 
@@ -209,7 +211,7 @@ fn a_delete_with_a_context_is_refused_until_its_coordinator_has_the_counter() {
     let unseen = table.request(replicas[2], ask.clone());
     assert_eq!(unseen, Some(Outcome::Rejected(Rejection::Unseen)));
     heal(&mut table);
-    assert!(matches!(table.request(replicas[2], ask), Some(Outcome::Written { .. })));
+    assert_matches!(table.request(replicas[2], ask), Some(Outcome::Written { .. }));
     table.request(replicas[0], count("hits", 1));
     assert_eq!(leaf(&mut table, replicas[1], "hits"), Some(Leaf::Counter(1)));
 }
@@ -250,7 +252,7 @@ fn edits_that_have_waited_for_a_query_respect_the_backlog_limit() {
     [2, 3].into_iter().for_each(|node| table.wake(node));
     // The third edit is passed on, so another replica numbers it.
     let reply = table.replies.get(&tags[2]);
-    assert!(matches!(reply, Some(Outcome::Written { dot, .. }) if dot.actor.node.0 != 1), "{reply:?}");
+    assert_matches!(reply, Some(Outcome::Written { dot, .. }) if dot.actor.node.0 != 1);
     assert!(!table.peek(1, "b").is_empty());
 }
 
@@ -265,10 +267,10 @@ fn the_whole_request_is_rejected_if_one_edit_exceeds_a_limit() {
     };
     for (count, bytes) in [(EDITS_MAX + 1, 1), (200, 2000), (0, 0)] {
         let outcome = table.request(1, edits(count, bytes));
-        assert!(matches!(outcome, Some(Outcome::Rejected(Rejection::Edits { .. }))), "{outcome:?}");
+        assert_matches!(outcome, Some(Outcome::Rejected(Rejection::Edits { .. })));
     }
     let outcome = table.request(1, edits(1, 11 << 10));
-    assert!(matches!(outcome, Some(Outcome::Rejected(Rejection::ValueLength { .. }))), "{outcome:?}");
+    assert_matches!(outcome, Some(Outcome::Rejected(Rejection::ValueLength { .. })));
     let mut members = 0;
     let refused = (0..).find_map(|round: usize| {
         let edit = |n: usize| add("tags", &format!("{:9000}", round * 20 + n));
@@ -278,8 +280,8 @@ fn the_whole_request_is_rejected_if_one_edit_exceeds_a_limit() {
         }
         None
     });
-    assert!(matches!(refused, Some(Outcome::Rejected(Rejection::Large { .. }))), "{refused:?}");
-    assert!(matches!(leaf(&mut table, 1, "tags"), Some(Leaf::Set(all)) if all.len() == members));
+    assert_matches!(refused, Some(Outcome::Rejected(Rejection::Large { .. })));
+    assert_matches!(leaf(&mut table, 1, "tags"), Some(Leaf::Set(all)) if all.len() == members);
     table.request(1, count("most", i64::MAX));
     assert_eq!(table.request(1, count("most", 1)), Some(Outcome::Rejected(Rejection::Overflow)));
 }
@@ -385,10 +387,7 @@ fn a_strict_edit_that_cannot_catch_up_is_rejected_and_has_no_effect() {
     let (mut table, replicas) = split("k");
     let tag = table.ask(replicas[2], strict(add("k", "a")));
     table.advance(Duration::from_secs(3));
-    assert!(matches!(
-        table.replies[&tag],
-        Outcome::Rejected(Rejection::Timeout { answers: 1, needed: 2, .. })
-    ));
+    assert_matches!(table.replies[&tag], Outcome::Rejected(Rejection::Timeout { answers: 1, needed: 2, .. }));
     assert!(table.peek(replicas[2], "k").is_empty());
 }
 
@@ -403,7 +402,7 @@ fn a_write_whose_coordinator_was_suspended_during_the_query_is_not_applied() {
     table.advance(Duration::from_secs(3));
     table.put(2, "k", "new");
     table.wake(1);
-    assert!(matches!(table.replies[&tag], Outcome::Rejected(_)), "{:?}", table.replies[&tag]);
+    assert_matches!(table.replies[&tag], Outcome::Rejected(_), "{:?}", table.replies[&tag]);
     assert_eq!(table.peek(2, "k").versions().len(), 1);
 }
 
@@ -417,7 +416,7 @@ fn a_sloppy_removal_that_gives_up_on_its_query_after_the_deadline_is_not_applied
     [2, 3].into_iter().for_each(|node| table.wake(node));
     table.advance(Duration::from_secs(3));
     table.wake(1);
-    assert!(matches!(table.replies[&tag], Outcome::Rejected(_)), "{:?}", table.replies[&tag]);
+    assert_matches!(table.replies[&tag], Outcome::Rejected(_), "{:?}", table.replies[&tag]);
     assert_eq!(leaf(&mut table, 2, "set"), set(&["a"]));
 }
 

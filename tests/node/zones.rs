@@ -1,5 +1,7 @@
 //! Tests for failure domains: replica placement, and the consistency levels that remain available when a zone fails.
 
+use std::assert_matches;
+
 use kvsim::base::time::Duration;
 use kvsim::node::request::{Outcome, Rejection};
 use kvsim::quorum::need::Knob;
@@ -42,7 +44,7 @@ fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
             for level in [Level::Quorum, Level::LocalQuorum] {
                 let value = format!("{key} by {node}");
                 let written = table.request(node, at(put(key, &value), level));
-                assert!(matches!(written, Some(Outcome::Written { .. })), "{level}, {noticed}: {written:?}");
+                assert_matches!(written, Some(Outcome::Written { .. }), "{level}, {noticed}: {written:?}");
                 let read = table.request(node, at(get(key), level));
                 let Some(Outcome::Found { values, .. }) = read else {
                     panic!("{level}, {noticed}: {read:?}")
@@ -100,7 +102,7 @@ fn local_quorum_needs_no_other_zone() {
     for (number, key) in (0..3).flat_map(|number| KEYS.map(|key| (number, key))) {
         for node in in_zone(number) {
             let written = table.request(node, at(put(key, "v"), Level::LocalQuorum));
-            assert!(matches!(written, Some(Outcome::Written { acks: 1, .. })), "{written:?}");
+            assert_matches!(written, Some(Outcome::Written { acks: 1, .. }));
             assert!(table.request(node, at(get(key), Level::LocalQuorum)).is_some());
             assert!(table.request(node, at(get(key), Level::Quorum)).is_none());
         }
@@ -117,17 +119,17 @@ fn replicas_in_other_zones_do_not_count_towards_a_local_quorum() {
     table.deliver();
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[0], Ok(()));
-    assert!(matches!(table.replies[&tag], Outcome::Written { acks: 3, .. }));
+    assert_matches!(table.replies[&tag], Outcome::Written { acks: 3, .. });
 }
 
 #[test]
 fn the_each_quorum_level_is_unavailable_when_one_zone_fails() {
     let mut table = three_zones();
     let (replicas, _) = table.replicas("key");
-    assert!(matches!(
+    assert_matches!(
         table.request(replicas[0], at(put("key", "before"), Level::EachQuorum)),
         Some(Outcome::Written { acks: 3, .. })
-    ));
+    );
     let dark =
         (0..3).map(in_zone).find(|zone| zone.contains(&replicas[2])).expect("the replica is in a zone");
     table.partition(&dark);

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};
 use std::process::Command;
 
@@ -134,7 +135,7 @@ fn connections_without_a_complete_request_make_room_for_new_clients() {
     let _newcomers = [greeted(&node), greeted(&node)];
     for evicted in [&mut silent, &mut unfinished] {
         let error = evicted.receive().expect_err("the node closes the connection");
-        assert!(matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset), "{error}");
+        assert_matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset, "{error}");
     }
     for kept in [&mut regular, &mut pooled] {
         assert_eq!(kept.call(&["PING"]), Value::from("PONG"));

@@ -1,5 +1,6 @@
 //! Tests for settings that change across a restart, and for keys at their size limit.
 
+use std::assert_matches;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ fn a_command_with_several_steps_survives_an_expiry_between_them() {
             client.insist(command);
         }
         let size = client.call(&["SCARD", "set"]);
-        assert!(matches!(size, Value::Integer(0 | 1000)), "{size:?}");
+        assert_matches!(size, Value::Integer(0 | 1000));
     }
 }
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -274,7 +275,7 @@ fn clients_and_tools_need_the_password_if_one_is_set() {
     assert_eq!(client.insist(&["SET", "k", "v"]), Value::from("OK"));
     drop(idle);
     let mut reader = node.connect();
-    assert!(matches!(reader.call(&["HELLO", "3", "AUTH", "reader", "r"]), Value::Map(_)));
+    assert_matches!(reader.call(&["HELLO", "3", "AUTH", "reader", "r"]), Value::Map(_));
     assert_eq!(reader.call(&["GET", "k"]), Value::from("v"));
     let denied = "-NOPERM User reader has no permissions to run the 'del' command";
     assert_eq!(reader.call(&["DEL", "k"]), Value::from(denied));

@@ -1,5 +1,6 @@
 //! Tests for strong keys on a real cluster: commands that depend on the current value, retries, and weakened reads.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::thread;
 
@@ -78,7 +79,7 @@ fn a_retried_write_is_applied_once_and_only_a_per_request_option_weakens_a_read(
     for line in ["GET strong:key", "KV.WITH R one DO SETRANGE strong:key 0 "] {
         assert!(is_error(&call(client, line), "REJECTED "), "{line}");
     }
-    assert!(matches!(call(client, "KV.WITH R one DO GET strong:key"), Value::Text(_)));
+    assert_matches!(call(client, "KV.WITH R one DO GET strong:key"), Value::Text(_));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests for `kvsim explain` and `kvsim debug`.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -158,7 +159,7 @@ fn repeating_since_visits_earlier_occurrences() {
     let told = debug(LIGHT, "42", "goto 6s; since fact member_down; since fact member_down");
     let moments: Vec<u64> =
         told.lines().filter_map(|line| line.strip_prefix('#')?.split(' ').next()?.parse().ok()).collect();
-    assert!(matches!(moments[..], [_, last, earlier] if earlier < last), "{told}");
+    assert_matches!(moments[..], [_, last, earlier] if earlier < last, "{told}");
 }
 
 #[test]

@@ -171,7 +171,7 @@ impl<'a> Tree<'a> {
                     1
                 }
                 _ if is_word(token) => {
-                    let more = rest[1..].chunks_exact(2).map(|pair| (pair[0].1, pair[1].1));
+                    let more = rest[1..].as_chunks::<2>().0.iter().map(|pair| (pair[0].1, pair[1].1));
                     let more = more.take_while(|(colons, word)| *colons == "::" && is_word(word));
                     let words: Words = std::iter::once(token).chain(more.map(|pair| pair.1)).collect();
                     let length = 2 * words.len() - 1;

@@ -49,7 +49,7 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     let text = match is_swarm(path) {
         true => SWARM.into(),
         false => text(path).map_err(|wrong| {
-            let similar = similar(path).map(|name| format!("\n\nDid you mean {name}?")).unwrap_or_default();
+            let similar = similar(path).map_or_default(|name| format!("\n\nDid you mean {name}?"));
             format!("{wrong}{similar}\n\n    kvsim list    # shows all scenarios")
         })?,
     };
@@ -103,7 +103,7 @@ pub(super) fn read(path: &Path, text: String) -> Result<Loaded, String> {
 }
 
 pub(super) fn stem(path: &Path) -> String {
-    path.file_stem().map(|stem| stem.to_string_lossy().to_string()).unwrap_or_default()
+    path.file_stem().map_or_default(|stem| stem.to_string_lossy().to_string())
 }
 
 fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {

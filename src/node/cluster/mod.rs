@@ -149,7 +149,7 @@ impl Cluster {
             witness: Witness::open(identity, is_member, store, env.disk),
             seeds: Seed::all(config),
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
-            layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
+            layout_heard: notes.history.as_ref().map_or_default(History::id),
             reporter: None,
             founder: Founder::default(),
             is_returning: notes.history.is_some(),
@@ -188,7 +188,7 @@ impl Cluster {
 
     /// Returns the ID of the newest layout known to this node, or an all-zero ID if there is none.
     pub fn layout(&self) -> LayoutId {
-        self.placement.as_ref().map(Placement::id).unwrap_or_default()
+        self.placement.as_ref().map_or_default(Placement::id)
     }
 
     /// Returns the ID of the newest layout reported by any member.
@@ -226,7 +226,9 @@ impl Cluster {
     pub fn beat(&mut self, hints_for: Vec<NodeId>, shared: &mut Shared, env: &mut Env) {
         self.forget_former(shared, env);
         self.view.keep_for(hints_for);
-        self.view.is_backlogged = env.is_followed;
+        // The last step of a batch is never followed, however long the queue is.
+        let is_backlogged = env.is_followed || env.waited > shared.config.gossip_every;
+        self.view.backlog = is_backlogged.then_some(env.waited);
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
     }

@@ -176,10 +176,7 @@ impl Scaling {
                     && size(&site.zone) > *self.zones.get(&site.zone).unwrap_or(&1)
             };
             let leaver = members.iter().filter(is_surplus).max_by_key(|it| (size(&it.site.zone), it.node));
-            return leaver
-                .filter(|_| has_room)
-                .map(|it| Orders::of(it.node, Order::Leave))
-                .unwrap_or_default();
+            return leaver.filter(|_| has_room).map_or_default(|it| Orders::of(it.node, Order::Leave));
         }
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.

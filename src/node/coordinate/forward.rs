@@ -82,8 +82,13 @@ impl Way {
     /// Only the node that the client contacted tries again, and it insists on each replica at most once.
     fn after_rejection(mut self, node: NodeId, why: Rejection, key: &[u8], ctx: &Context) -> Option<Way> {
         let has_insisted = self.insists_on.take().is_some();
-        if self.hops > 0 || !why.is_of_one_coordinator() || self.tried.contains(&node) && !has_insisted {
+        if self.hops > 0 || !why.is_of_one_coordinator() {
             return None;
+        }
+        if self.tried.contains(&node) && !has_insisted {
+            // This node had no better choice, but another replica may have answered its probe since.
+            let has_choice = self.untried(key, ctx).any(|node| !ctx.is_in_doubt(node));
+            return has_choice.then_some(self);
         }
         if !has_insisted {
             self.tried.try_push(node).ok()?;
@@ -106,7 +111,7 @@ impl Way {
 
     /// Returns the prompt replicas that have not handed the request back.
     fn untried(&self, key: &[u8], ctx: &Context) -> impl Iterator<Item = NodeId> {
-        let replicas = ctx.placement.map(|it| it.replicas(slot_of(key))).unwrap_or_default().iter().copied();
+        let replicas = ctx.placement.map_or_default(|it| it.replicas(slot_of(key))).iter().copied();
         replicas.filter(|&node| !self.tried.contains(&node) && ctx.is_prompt(node))
     }
 

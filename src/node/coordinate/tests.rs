@@ -11,6 +11,7 @@ use crate::ring::history::History;
 use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use alloc::sync::Arc;
+use core::assert_matches;
 
 const CLIENT: Asker = Asker::Client(ClientTag(1));
 
@@ -52,7 +53,7 @@ fn a_write_succeeds_once_two_of_three_replicas_have_it_on_disk() {
         let Message::Stored { op, ack, beside } = reply else { panic!("{reply:?}") };
         bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
     }
-    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { acks: 2, .. }]));
+    assert_matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { acks: 2, .. }]);
     assert_eq!(coordinator.len(), 1, "the write must stay open for the third replica");
 }
 
@@ -93,7 +94,7 @@ fn a_timed_out_write_has_an_unknown_outcome_and_leaves_hints() {
     // An early deadline ends the client's wait, but not the replicas' time.
     bench.pass(half);
     bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
-    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Unknown { acks: 0, .. }]));
+    assert_matches!(outcomes(&mut bench).as_slice(), [Outcome::Unknown { acks: 0, .. }]);
     assert_eq!(bench.sent(), []);
     bench.pass(half);
     bench.act(|replica, ctx| coordinator.expire(op, replica, ctx));
@@ -139,7 +140,7 @@ fn a_read_repairs_a_stale_replica_before_it_answers() {
         bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, beside.as_deref(), replica, ctx));
     }
     let outcomes = outcomes(&mut bench);
-    assert!(matches!(outcomes.as_slice(), [Outcome::Found { values, .. }] if values.len() == 1));
+    assert_matches!(outcomes.as_slice(), [Outcome::Found { values, .. }] if values.len() == 1);
 }
 
 /// Node 4 is replacing node 3. The read has the responses of nodes 1, 3 and 4, and node 4 has no data yet.
@@ -238,7 +239,7 @@ fn a_full_coordinator_evicts_answered_operations() {
         bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));
     }
     begin(&mut coordinator, &mut bench, &key, put());
-    assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { .. }]));
+    assert_matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { .. }]);
     let is_hint = |sent: &Message| matches!(sent, Message::Hint { target, .. } if *target == dead);
     assert!(bench.sent().iter().any(|(_, sent)| is_hint(sent)), "the write must leave a hint");
     assert!(!bench.shared.timers.has_op_before(OpId(op.0 + 1)), "the deadlines must be cancelled");
@@ -266,7 +267,7 @@ fn a_hung_replica_ties_up_a_limited_amount_of_data() {
             }
         }
         bench.sync();
-        assert!(matches!(outcomes(&mut bench)[..], [Outcome::Written { .. }]));
+        assert_matches!(outcomes(&mut bench)[..], [Outcome::Written { .. }]);
     }
     assert_eq!((coordinator.len(), hints), (3, 3), "each evicted write must leave a hint");
     for _ in 0..6 {
@@ -290,7 +291,7 @@ fn a_stopping_node_answers_every_client() {
     begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
     bench.act(|_, ctx| coordinator.abandon(ctx));
     let outcomes = outcomes(&mut bench);
-    assert!(matches!(outcomes[0], Outcome::Unknown { .. }));
+    assert_matches!(outcomes[0], Outcome::Unknown { .. });
     assert_eq!((&outcomes[1..], coordinator.len()), (&[Outcome::Rejected(Rejection::Stopping)][..], 0));
 }
 
@@ -322,11 +323,11 @@ fn a_silent_node_stands_in_only_for_a_write_that_would_fail_otherwise() {
     assert_eq!(bench.sent(), []);
     bench.act(|replica, ctx| coordinator.on_stored(op, others[1], None, None, replica, ctx));
     let sent = bench.sent();
-    assert!(matches!(sent[..], [(to, Message::Hint { .. })] if to == silent), "{sent:?}");
+    assert_matches!(sent[..], [(to, Message::Hint { .. })] if to == silent);
     assert_eq!(outcomes(&mut bench), []);
     bench.pass(Duration::from_millis(200));
     bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
-    assert!(matches!(outcomes(&mut bench)[..], [Outcome::Unknown { .. }]), "it gets only one chance");
+    assert_matches!(outcomes(&mut bench)[..], [Outcome::Unknown { .. }], "it gets only one chance");
 }
 
 fn forward(coordinator: &mut Coordinator, bench: &mut Bench, op: u64, life: Generation) -> Vec<Message> {
@@ -344,10 +345,10 @@ fn a_process_that_has_raised_its_generation_still_takes_writes_for_the_previous_
     let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
     let earlier = Generation::nth(0);
     let sent = forward(&mut coordinator, &mut bench, 1, earlier);
-    assert!(matches!(sent[..], [Message::Forwarded { outcome: None, .. }]), "{sent:?}");
+    assert_matches!(sent[..], [Message::Forwarded { outcome: None, .. }]);
     bench.shared.arrivals.previous = Some(earlier);
     let sent = forward(&mut coordinator, &mut bench, 2, earlier);
-    assert!(matches!(sent[..], [Message::Store { .. }, Message::Store { .. }]), "{sent:?}");
+    assert_matches!(sent[..], [Message::Store { .. }, Message::Store { .. }]);
 }
 
 #[test]
@@ -423,7 +424,7 @@ fn an_edit_is_passed_on_instead_of_parked_once_its_slot_is_incomplete() {
     assert_eq!(bench.sent().len(), 2);
     bench.shared.identity.memory = Memory::Less { since: bench.shared.identity.generation };
     begin(&mut coordinator, &mut bench, &key, add());
-    assert!(matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]));
+    assert_matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]);
 }
 
 #[test]
@@ -435,7 +436,7 @@ fn a_replica_that_does_not_know_its_slot_yet_is_queried_again() {
         bench.act(|replica, ctx| coordinator.on_fetched(op, node, held, replica, ctx));
     }
     bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
-    assert!(matches!(bench.sent()[..], [(node, Message::Fetch { .. })] if node == replicas[0]));
+    assert_matches!(bench.sent()[..], [(node, Message::Fetch { .. })] if node == replicas[0]);
     assert_eq!(outcomes(&mut bench), []);
 }
 
@@ -448,6 +449,6 @@ fn a_write_is_forwarded_if_its_slot_moves_away_during_the_query() {
     bench.placement = Placement::of(&Layout::new(2, 3, others).expect("a valid layout"));
     let held = Held::Siblings(Arc::default());
     bench.act(|replica, ctx| coordinator.on_fetched(op, replicas[0], held, replica, ctx));
-    assert!(matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]));
+    assert_matches!(bench.sent()[..], [(_, Message::ForwardUntil(..))]);
     assert_eq!(outcomes(&mut bench), []);
 }

@@ -69,7 +69,7 @@ impl ExpiryBacklog {
     /// ordinary passes continue.
     pub fn take_before(&mut self, end: WallTime) -> Option<WallTime> {
         self.had_turn = !self.had_turn && self.from.is_some_and(|from| from < end);
-        let rest = Some(end).filter(|_| !self.absent.is_empty());
+        let rest = (!self.absent.is_empty()).then_some(end);
         self.had_turn.then(|| core::mem::replace(&mut self.from, rest))?
     }
 }

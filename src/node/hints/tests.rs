@@ -1,5 +1,7 @@
 //! Tests of hinted hand-off.
 
+use core::assert_matches;
+
 use super::*;
 use crate::base::limits::SIBLINGS_MERGED_MAX;
 use crate::base::sorted::SortedSet;
@@ -45,7 +47,7 @@ fn a_read_waits_for_a_sync_only_if_it_returns_a_hint_that_is_not_on_disk_yet() {
     };
     assert!(is_answered_at_once(&mut bench, &Bytes::from("another key")));
     assert!(!is_answered_at_once(&mut bench, &key));
-    assert!(matches!(bench.sync()[..], [_, (PEER, Message::Fetched { .. })]));
+    assert_matches!(bench.sync()[..], [_, (PEER, Message::Fetched { .. })]);
     let write = |replica: &mut Replica, ctx: &mut Context| replica.merge(&"other".into(), &written("v"), ctx);
     bench.act(write).expect("the disk works");
     assert!(is_answered_at_once(&mut bench, &key));
@@ -206,7 +208,7 @@ fn a_hint_for_a_key_that_moved_here_is_delivered_locally() {
         .expect("two of five nodes are not replicas");
     keep(&mut hints, &mut bench, stranger, &key);
     bench.act(|replica, ctx| hints.round(replica, ctx));
-    assert!(matches!(bench.sent().as_slice(), [(ME, Message::Store { .. })]));
+    assert_matches!(bench.sent().as_slice(), [(ME, Message::Store { .. })]);
 }
 
 /// A node that loses a slot may already have sent the slot's data to other nodes. The node removes its own copy

@@ -204,6 +204,7 @@ mod tests {
     use super::*;
     use crate::node::testing::{Bench, written};
     use crate::repair::refetch::Content;
+    use core::assert_matches;
 
     /// A reply without the tag would be ignored.
     #[test]
@@ -214,7 +215,7 @@ mod tests {
         let mut comparison = bench.act(|replica, ctx| Comparison::new(2, &placement, replica, ctx));
         bench.act(|replica, ctx| comparison.round(&placement, replica, ctx));
         let sent = bench.sent();
-        assert!(matches!(sent[..], [(_, Message::Tagged(tag, _))] if tag::is_for(tag, peer)), "{sent:?}");
+        assert_matches!(sent[..], [(_, Message::Tagged(tag, _))] if tag::is_for(tag, peer));
     }
 
     #[test]

@@ -110,6 +110,7 @@ mod tests {
     use crate::member::load::Load;
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
+    use core::assert_matches;
 
     const PEER: NodeId = NodeId(2);
 
@@ -165,8 +166,9 @@ mod tests {
             assert!(replica.merge(&"b".into(), &deleted, ctx).is_ok());
             deliveries.add(PEER, ["a", "b"].map(Bytes::from).into(), replica, ctx);
         });
-        assert!(
-            matches!(&bench.sent()[..], [(PEER, Message::Store { siblings, .. })] if siblings.is_deleted())
+        assert_matches!(
+            &bench.sent()[..],
+            [(PEER, Message::Store { siblings, .. })] if siblings.is_deleted()
         );
     }
 }

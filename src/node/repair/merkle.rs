@@ -8,6 +8,7 @@ use crate::base::sorted::SortedSet;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::pace::PATIENCE_MAX;
 use crate::node::repair::deliveries::Deliveries;
 use crate::node::repair::listings::LeafListings;
 use crate::node::replica::Replica;
@@ -110,12 +111,11 @@ impl MerkleRepair {
     ) {
         let Some(compared) = &mut self.tail_compared else { return };
         compared.insert(just_compared);
-        let next: Vec<NodeId> = peers
-            .iter()
-            .copied()
-            .filter(|peer| !compared.contains(peer))
-            .take(ctx.config.limits.tail_comparisons)
-            .collect();
+        // After a long outage, each comparison brings hundreds of frames. Their number therefore doubles from round to
+        // round, and only while this node keeps up with its inputs.
+        let most = if ctx.waited > PATIENCE_MAX { 0 } else { compared.len() };
+        let others = peers.iter().copied().filter(|peer| !compared.contains(peer));
+        let next: Vec<NodeId> = others.take(most.min(ctx.config.limits.tail_comparisons)).collect();
         compared.extend(&next);
         let is_done = placement.partners(ctx.me()).all(|node| compared.contains(&node));
         next.into_iter().for_each(|peer| open(peer, placement, replica, ctx));
@@ -149,7 +149,10 @@ mod tests {
         assert_eq!(compared(&mut bench, &mut MerkleRepair::new(false)).len(), 1);
         let mut repair = MerkleRepair::new(true);
         let mut met = compared(&mut bench, &mut repair);
+        assert_eq!(met.len(), 2, "the first round should start only one additional comparison");
+        met.extend(compared(&mut bench, &mut repair));
         met.sort_unstable();
+        met.dedup();
         assert_eq!(met, [2, 3, 4].map(NodeId));
         assert_eq!(bench.out.facts, [Fact::TailExchanged]);
         assert_eq!(compared(&mut bench, &mut repair).len(), 1);

@@ -444,6 +444,7 @@ mod tests {
     use crate::node::wire::VERSION;
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
+    use core::assert_matches;
 
     /// While rebuilding its disk, a node receives a slot and then loses the only table that holds the slot's data.
     #[test]
@@ -499,7 +500,7 @@ mod tests {
         let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
         let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
         bench.act(|replica, ctx| repair.on_exchange(sender, None, request, replica, ctx));
-        assert!(matches!(bench.sent()[..], [(NodeId(2), Message::Layouts(_))]));
+        assert_matches!(bench.sent()[..], [(NodeId(2), Message::Layouts(_))]);
     }
 
     #[test]

@@ -150,6 +150,7 @@ fn scan(
 mod tests {
     use super::*;
     use crate::node::testing::{Bench, written};
+    use core::assert_matches;
 
     #[test]
     fn lost_index_entries_return_even_if_the_node_restarts_before_the_scan() {
@@ -171,7 +172,7 @@ mod tests {
             let mut restarted = Reindex::open(store, ctx.disk);
             (0..10).for_each(|_| restarted.round(store, ctx));
             for entry in [&expiry, &swept] {
-                assert!(matches!(store.engine.get(entry, ctx.disk), Ok(Some(_))), "{entry:?}");
+                assert_matches!(store.engine.get(entry, ctx.disk), Ok(Some(_)), "{entry:?}");
             }
             assert_eq!((restarted.next, Reindex::open(store, ctx.disk).next), (None, None));
         });

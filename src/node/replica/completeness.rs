@@ -37,7 +37,7 @@ pub struct Completeness {
     /// `None` if the record was unreadable at startup.
     whole: Option<LayoutId>,
     unproven: Unproven,
-    /// The note about the latest loss, if the disk has not taken it yet.
+    /// The latest note, if the disk has not taken it yet and a floor depends on it.
     owed: Option<Note>,
 }
 
@@ -85,7 +85,7 @@ impl Completeness {
         Completeness {
             has_note: note.is_some(),
             owed: None,
-            received: note.map(|note| note.received).unwrap_or_default(),
+            received: note.map_or_default(|note| note.received),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).ok(),
             unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_else(|_| {
@@ -210,14 +210,12 @@ impl Completeness {
 
     /// Logs the floor and the received slots. Their data must be in the log or in pinned tables.
     pub fn record(&mut self, store: &mut Store, ctx: &mut Context) {
-        let layout = ctx.placement.map(Placement::id).unwrap_or_default();
+        let layout = ctx.placement.map_or_default(Placement::id);
         let note = Note { loss: ctx.identity.loss(), layout, received: self.received.clone() };
-        // If the note cannot be written, the node requests these slots again after its next restart. It must still
-        // wait for their data to become durable.
-        if store.record_floor(ctx.disk) {
-            let written = store.write(keyspace::SENT, &note, ctx.disk);
-            self.owed.take_if(|_| written.is_ok());
-        }
+        let is_noted = store.record_floor(ctx.disk) && store.write(keyspace::SENT, &note, ctx.disk).is_ok();
+        // Without the note, the node requests these slots again after its next restart, and loses their floor. It must
+        // still wait for their data to become durable.
+        self.owed = (!is_noted && store.floor.series() > 0).then_some(note);
         self.record_whole(store, ctx);
         self.recorded = store.appended();
     }
@@ -292,7 +290,7 @@ impl Completeness {
         Ok(())
     }
 
-    /// Logs the note that [`Completeness::lose`] could not write, for example because the disk was full.
+    /// Logs the note that could not be written earlier, for example because the disk was full.
     pub fn settle(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         self.owed.take_if(|note| !store.engine.is_full() && vouch(note, store, disk));
     }
@@ -300,6 +298,7 @@ impl Completeness {
     /// Deletes the record of the received slots. Called once every slot is complete and whenever the node learns of
     /// another data loss.
     pub fn clear(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.owed = None;
         if !self.received.is_empty() {
             self.received = SlotSet::default();
             let _ = store.engine.put(keyspace::SENT, None, disk);

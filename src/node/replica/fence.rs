@@ -35,7 +35,7 @@ pub fn load(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, St
 /// discards any promise. The repair must proceed even if the log rejects writes (perhaps because the damage is blocking
 /// compaction); in that case, the replica does not vote until it has recorded the fence.
 pub fn raise(store: &mut Store, ctx: &mut Context) -> Position {
-    let (newest, oldest) = ctx.placement.map(|placement| placement.history().versions()).unwrap_or_default();
+    let (newest, oldest) = ctx.placement.map_or_default(|placement| placement.history().versions());
     let now = RegisterBallot { newest, oldest, round: ctx.uncorrected.wall.0, ..RegisterBallot::default() };
     let before = load(store, ctx.disk).unwrap_or_default().max(store.fence.promised);
     (store.fence.ballot, store.fence.is_unrecorded) = (Some(now.max(before)), true);

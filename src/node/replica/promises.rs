@@ -115,7 +115,7 @@ pub fn remove(
     }
     let held = store.load(key, disk)?;
     let promise = load(key, &held, store, disk)?;
-    let least = promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default());
+    let least = promise.least.max(held.ballot().map_or_default(RegisterBallot::next));
     // If the promise outlasts the key, only a sweep can find it. A deleted key is in the sweep's index already.
     let is_live = !held.is_empty() && !is_swept_later(&held);
     if is_live {

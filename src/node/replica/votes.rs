@@ -144,6 +144,7 @@ mod tests {
     use crate::node::identity::Memory;
     use crate::node::testing::Bench;
     use crate::ring::strong::StrongPrefixes;
+    use core::assert_matches;
 
     #[test]
     fn an_outdated_proposer_learns_the_layouts_without_waiting_for_gossip() {
@@ -157,7 +158,7 @@ mod tests {
             replies.extend(bench.sync());
             replies.pop().expect("the replica replies").1
         };
-        assert!(matches!(ask(0), Message::Layouts(history) if history.newest().version == 1));
+        assert_matches!(ask(0), Message::Layouts(history) if history.newest().version == 1);
         assert!(
             matches!(ask(1), Message::Registered { answer, .. } if matches!(*answer, RegisterAnswer::Holds { .. }))
         );

@@ -40,7 +40,7 @@ pub struct Moment {
     pub warning: Option<String>,
     /// The position of the last durable write. A copy whose log ends earlier is damaged, although it may look torn.
     pub durable: Option<u64>,
-    /// The peer addresses of the other members on this host, and whether the cluster has no other host.
+    /// The peer addresses of the other members on this host, and whether no other host has received the data yet.
     #[serde(default)]
     pub neighbours: Vec<String>,
     #[serde(default)]
@@ -66,7 +66,7 @@ pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
     let text = found.and_then(|moment| {
         let (address, durable) = (Some(look.config().address.to_string()), Some(look.durable().0));
         let (warning, neighbours) = (warning(look), neighbours(look));
-        let is_only_host = look.placement().is_some_and(|placement| placement.layout().hosts() == 1);
+        let is_only_host = look.placement().is_some_and(|placement| placement.oldest().layout().hosts() == 1);
         let moment = Moment { address, warning, durable, neighbours, is_only_host, ..moment };
         // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
@@ -78,7 +78,7 @@ fn neighbours(look: Look) -> Vec<String> {
     let me = look.view().own_news().card.node;
     let Some(placement) = look.placement() else { return Vec::new() };
     let is_neighbour =
-        |node| node != me && placement.layout().member(node).is_some() && placement.shares_host(me, node);
+        |node| node != me && placement.member(node).is_some() && placement.shares_host(me, node);
     let cards = look.view().members().into_iter().filter(|(card, _)| is_neighbour(card.node));
     cards.map(|(card, _)| card.address.to_string()).collect()
 }

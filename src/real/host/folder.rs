@@ -198,6 +198,7 @@ pub fn create(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
     use std::format;
     use std::string::ToString;
 
@@ -213,7 +214,7 @@ mod tests {
         let first = open(&path).expect("the directory is new");
         let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("it exists"));
         assert_eq!(mode & 0o077, 0, "other users must not read the data");
-        assert!(matches!(open(&path), Err(FolderError::Busy { .. })));
+        assert_matches!(open(&path), Err(FolderError::Busy { .. }));
         assert!(is_in_use(&path).expect("the lock is readable"));
         drop(first);
         assert!(!is_in_use(&path).expect("the lock is readable"));

@@ -112,6 +112,7 @@ impl Drop for Alarm {
 mod tests {
     use super::*;
     use crate::real::host::inbox;
+    use std::assert_matches;
 
     #[test]
     fn only_a_panic_raises_the_alarm() {
@@ -124,7 +125,7 @@ mod tests {
             std::panic::resume_unwind(std::boxed::Box::new(()));
         });
         assert!(crashed.join().is_err());
-        assert!(matches!(outlet.take(), Some(Event::Died("loud"))));
+        assert_matches!(outlet.take(), Some(Event::Died("loud")));
         assert!(outlet.take().is_none());
     }
 }

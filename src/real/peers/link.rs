@@ -298,7 +298,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                         if !is_seed() {
                             info!("{address} no longer resolves to {connected}; reconnecting");
                         }
-                        (last, name.known, name.left) = (None, None, Some(connected).filter(|_| is_seed()));
+                        (last, name.known, name.left) = (None, None, is_seed().then_some(connected));
                     }
                 }
             }

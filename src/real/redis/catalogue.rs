@@ -108,7 +108,7 @@ fn keys<'a>(spec: &Spec, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
     if spec.name == "KV.WITH" {
         let inner = words.splitn(2, |word| is(word, "DO")).nth(1).unwrap_or_default();
         let wrapped = inner.first().and_then(|name| find(name)).filter(|it| it.name != spec.name);
-        return wrapped.map(|wrapped| keys(wrapped, inner)).unwrap_or_default();
+        return wrapped.map_or_default(|wrapped| keys(wrapped, inner));
     }
     // These commands take an argument that specifies how many keys follow.
     let counted = match spec.name {

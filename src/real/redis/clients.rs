@@ -221,6 +221,7 @@ pub fn filter(words: &[&[u8]]) -> Result<Option<Vec<i64>>, String> {
 mod tests {
     use super::*;
     use crate::real::redis::users::Users;
+    use std::assert_matches;
 
     #[test]
     fn a_connection_is_listed_with_its_name_until_it_closes() {
@@ -229,7 +230,7 @@ mod tests {
         let (one, two) = (roll.enter(ends("a:1")), roll.enter(ends("b:2")));
         assert_eq!(roll.answer(one, About::Name), Value::Null);
         assert_eq!(roll.answer(one, About::SetName("shop".into())), Value::Simple("OK"));
-        assert!(matches!(roll.answer(one, About::SetName("a b".into())), Value::Error(_)));
+        assert_matches!(roll.answer(one, About::SetName("a b".into())), Value::Error(_));
         assert_eq!(roll.answer(one, About::Name), Value::bulk("shop"));
         let user = Users::default().newcomer();
         roll.note(one, b"CLIENT|List", &user, Dialect::Resp3);

@@ -153,6 +153,7 @@ mod tests {
     use crate::base::time::Duration;
     use crate::quorum::tally::Level;
     use crate::real::redis::command::tests::{error, of, single};
+    use std::assert_matches;
 
     #[test]
     fn kv_commands_accept_options_and_a_context() {
@@ -179,10 +180,10 @@ mod tests {
         assert_eq!(members.options, Options { r: Some(Level::One), ..Options::default() });
         let context = Some(Bytes::from("t"));
         assert_eq!(single("KV.WITH CONTEXT t DO SCARD k").0.command, Command::Get { context });
-        assert!(matches!(
+        assert_matches!(
             of("KV.WITH FULL DO INCR k"),
             Action::Ask { shape: Shape::Count(..), full: true, .. }
-        ));
+        );
         let (all, shape) = single("KV.WITH R 1 FULL DO KV.GET k");
         assert_eq!((shape, all.options.r), (Shape::KvGet, Some(Level::Count(1))));
         assert_eq!(error("KV.WITH ID 7 DO SADD k m"), "ERR ID takes two numbers: client and request");

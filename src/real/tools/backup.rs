@@ -170,8 +170,8 @@ pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> 
     };
     let size = format!("{}: {files} files, {bytes} bytes", target.display());
     let verified = if doubt.is_none() { ", verified" } else { "" };
-    let source = source.map(|source| format!("{source}.\n")).unwrap_or_default();
-    let warning = warning.map(|warning| format!("WARNING: {warning}.\n")).unwrap_or_default();
+    let source = source.map_or_default(|source| format!("{source}.\n"));
+    let warning = warning.map_or_default(|warning| format!("WARNING: {warning}.\n"));
     Ok(format!("{size}{verified}, layout {layout}\n{source}{warning}{advice}."))
 }
 

@@ -132,7 +132,7 @@ type Counts = [u64; BOUNDS + 1];
 fn durations(info: &Info) -> Counts {
     let mut all = [0; BOUNDS + 1];
     for kind in KINDS {
-        let counts = info.get(&format!("{DURATIONS}{kind}")).map(String::as_str).unwrap_or_default();
+        let counts = info.get(&format!("{DURATIONS}{kind}")).map_or_default(String::as_str);
         let counts = counts.split(',').map(|count| count.parse().unwrap_or(0));
         all.iter_mut().zip(counts).for_each(|(sum, count): (_, u64)| *sum += count);
     }

@@ -331,7 +331,7 @@ impl Debugger {
         }
         table.insert("fault".into(), Value::Array([Value::Table(fault)].into()));
         let scenario = Scenario::read(&table.to_string(), "debug").map_err(|wrong| {
-            let allowed = wrong.allowed.map(|allowed| format!(", allowed: {allowed}")).unwrap_or_default();
+            let allowed = wrong.allowed.map_or_default(|allowed| format!(", allowed: {allowed}"));
             complain(format!("{}{allowed}", wrong.message))
         })?;
         let copies_the_past =

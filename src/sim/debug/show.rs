@@ -73,7 +73,7 @@ pub fn obstacle(world: &World, at: Instant, event: &Event) -> Option<&'static st
 
 /// Describes an event that is due at `at`, and its [`obstacle`], if any.
 pub fn event(world: &World, at: Instant, event: &Event) -> String {
-    let obstacle = obstacle(world, at, event).map(|why| format!(" ({why})")).unwrap_or_default();
+    let obstacle = obstacle(world, at, event).map_or_default(|why| format!(" ({why})"));
     words::event(world, event) + &obstacle
 }
 

@@ -133,7 +133,7 @@ fn changes(key: &Bytes, rank: usize, plan: &ClientPlan) -> Vec<Listed> {
 /// Returns a remark on the last of the `attempts` that has ended, or an empty string.
 fn last_result<'a>(mut attempts: impl DoubleEndedIterator<Item = &'a Operation>) -> String {
     let last = attempts.rfind(|one| one.end.is_some());
-    last.map(|one| format!(" (the last result: {})", story::result(&one.result))).unwrap_or_default()
+    last.map_or_default(|one| format!(" (the last result: {})", story::result(&one.result)))
 }
 
 /// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key space is

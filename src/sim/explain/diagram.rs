@@ -142,7 +142,7 @@ pub fn described(row: &Row) -> String {
         (false, true) => row.changes.join(", "),
         (false, false) => format!("{}{remarks} → {}", row.what, row.changes.join(", ")),
     };
-    let text = row.key.as_ref().map(|key| format!("{key}: ")).unwrap_or_default() + &text;
+    let text = row.key.as_ref().map_or_default(|key| format!("{key}: ")) + &text;
     if row.facts.is_empty() { text } else { format!("{text} [{}]", row.facts.join(", ")) }
 }
 

@@ -100,7 +100,7 @@ fn turning_point(row: &Row) -> Option<&'static str> {
 }
 
 fn sentence(diagram: &Diagram, row: &Row) -> String {
-    let [from, to] = [row.from, row.to].map(|lane| lane.map(|lane| lane.to_string()).unwrap_or_default());
+    let [from, to] = [row.from, row.to].map(|lane| lane.map_or_default(|lane| lane.to_string()));
     let convicted: Vec<String> = row.convicted.iter().map(ToString::to_string).collect();
     let conviction =
         (!convicted.is_empty()).then(|| format!("{to} considers {} down", convicted.join(" and ")));

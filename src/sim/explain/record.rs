@@ -490,7 +490,7 @@ impl Recorder {
     /// Returns the mistaken beliefs with which `host` starts a request, if the request is for the key.
     fn mistakes(&self, world: &World, host: usize, requested: Option<&Bytes>) -> Vec<String> {
         let key = requested.filter(|_| requested == self.key.as_ref());
-        key.map(|key| beliefs::mistakes(world, host, key)).unwrap_or_default()
+        key.map_or_default(|key| beliefs::mistakes(world, host, key))
     }
 
     fn frame(
@@ -522,7 +522,7 @@ impl Recorder {
         let row = Row::new(event, at, Kind::Frame, what);
         let about_key = decoded.as_ref().ok().zip(self.key.as_ref()).filter(|_| concerns_key);
         let carried = about_key.and_then(|((_, message), key)| words::payload(message, key));
-        let carried = carried.map(words::dots).unwrap_or_default();
+        let carried = carried.map_or_default(words::dots);
         Row { from, to, key, concerns_key, carries_data, carried, is_routine, is_chance, ..row }
     }
 

@@ -49,7 +49,7 @@ pub fn data(siblings: &Siblings) -> String {
 }
 
 fn expiry(until: Option<WallTime>) -> String {
-    until.map(|until| format!(" until {}", virtual_time(until))).unwrap_or_default()
+    until.map_or_default(|until| format!(" until {}", virtual_time(until)))
 }
 
 fn elements(view: &View) -> String {
@@ -228,7 +228,7 @@ pub fn event(world: &World, event: &Event) -> String {
             let (from, to) = (from + 1, to + 1);
             match wire::decode(world.scenario().nodes[0].cluster, frame) {
                 Ok((_, frame)) => {
-                    let key = key(&frame).map(|key| format!("{}: ", key.escape_ascii())).unwrap_or_default();
+                    let key = key(&frame).map_or_default(|key| format!("{}: ", key.escape_ascii()));
                     format!("n{from} to n{to}: {key}{}", message(&frame))
                 }
                 Err(error) => format!("n{from} to n{to}: {error}"),
@@ -297,7 +297,7 @@ pub fn message(message: &Message) -> String {
             RegisterAsk::Look => "asks for the data".into(),
             RegisterAsk::Promise(ballot) => format!("asks for a promise{}", for_round(*ballot)),
             RegisterAsk::Accept(state) => {
-                format!("asks to accept {}{}", data(state), state.ballot().map(for_round).unwrap_or_default())
+                format!("asks to accept {}{}", data(state), state.ballot().map_or_default(for_round))
             }
         },
         Message::Registered { answer, .. } => match &**answer {

@@ -86,9 +86,9 @@ impl Adversary {
         let is_late = world.now().since(since) > PATIENCE;
         let told = self.told.as_ref().filter(|told| told.at == world.now());
         let mut targets = match aim {
-            Aim::LastCopy => told.map(|told| last_copies(world, told, is_late)).unwrap_or_default(),
-            Aim::OnlyHint => told.map(|told| only_hint(world, told, is_late)).unwrap_or_default(),
-            Aim::Sync => told.map(|told| unsynced(world, told, is_late)).unwrap_or_default(),
+            Aim::LastCopy => told.map_or_default(|told| last_copies(world, told, is_late)),
+            Aim::OnlyHint => told.map_or_default(|told| only_hint(world, told, is_late)),
+            Aim::Sync => told.map_or_default(|told| unsynced(world, told, is_late)),
             Aim::Manifest => flushing(world),
             Aim::BelievedDead => believed_dead(world, kind),
             Aim::Coordinator => busiest(world),

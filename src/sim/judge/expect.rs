@@ -140,7 +140,7 @@ fn above(name: &'static str, found: Option<(u64, u64, String)>, most: Ppm) -> Ch
         }
         Some(_) => {}
     }
-    findings.conclude(name, found.map(|(_, _, text)| text).unwrap_or_default())
+    findings.conclude(name, found.map_or_default(|(_, _, text)| text))
 }
 
 /// Returns whether `figure` is more than the share `by` above `baseline`.

@@ -567,7 +567,7 @@ fn hints(
     let mut before_fault = None;
     let mut hinted: SortedMap<Bytes, Vec<Clock>> = SortedMap::new();
     for (number, remains) in remains {
-        let readable = live.get_mut(number).map(|live| live.as_mut().map(Remains::hints).unwrap_or_default());
+        let readable = live.get_mut(number).map(|live| live.as_mut().map_or_default(Remains::hints));
         for (target, key, clock) in remains.hints() {
             let is_same = |(to, of, held): &(NodeId, Bytes, Clock)| {
                 (*to, of) == (target, &key) && held.descends(&clock)
@@ -593,7 +593,7 @@ pub fn newest_placement(world: &World) -> Option<&Placement> {
 
 /// Returns the replicas of a key under the newest layouts that any running node knows.
 pub fn newest_replicas<'a>(world: &'a World, key: &[u8]) -> &'a [NodeId] {
-    newest_placement(world).map(|placement| placement.replicas(slot_of(key))).unwrap_or_default()
+    newest_placement(world).map_or_default(|placement| placement.replicas(slot_of(key)))
 }
 
 /// What clients have learned about a key from responses.

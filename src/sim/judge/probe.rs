@@ -164,7 +164,7 @@ pub fn probe(world: &World) -> Probe {
         }
         floor = floor.max(node.floor());
         let remains = if hints > 0 { remains::after_power_loss(host) } else { None };
-        for (_, name, clock) in remains.map(|mut remains| remains.hints()).unwrap_or_default() {
+        for (_, name, clock) in remains.map_or_default(|mut remains| remains.hints()) {
             probe.hinted.entry(id).or_insert_with(|| name.clone());
             probe.keys.entry(name).or_default().hinted.push(clock);
         }

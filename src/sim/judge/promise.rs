@@ -75,7 +75,7 @@ impl Places {
         let (levels, zones): (Few<Level, 2>, _) = match options.dw.unwrap_or(default.dw) {
             Durability::AsAcknowledged => {
                 // Stand-ins can be in any zone, so W imposes no zone requirement if hints counted towards W.
-                let w = Some(options.w.unwrap_or(default.w)).filter(|_| hints == 0);
+                let w = (hints == 0).then(|| options.w.unwrap_or(default.w));
                 let levels = w.into_iter().chain([options.pw.unwrap_or(default.pw)]);
                 (levels.collect(), options.zones.unwrap_or(default.zones))
             }

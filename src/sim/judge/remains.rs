@@ -112,7 +112,7 @@ impl Remains {
     pub fn promised(&mut self, key: &[u8]) -> Option<RegisterBallot> {
         let held = self.load(key)?;
         let promise = promises::load(key, &held, &mut self.store, &mut self.disk).ok()?;
-        Some(promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default()))
+        Some(promise.least.max(held.ballot().map_or_default(RegisterBallot::next)))
     }
 
     /// Returns how far the log of `node` was durable, as far as this disk remembers.
@@ -136,7 +136,7 @@ impl Remains {
         let scanned = hint_store::each(&mut self.store, &mut self.disk, |target, key, clock| {
             hints.push((target, Bytes::new(key), clock.unwrap_or_default()));
         });
-        scanned.map(|()| hints).unwrap_or_default()
+        scanned.map_or_default(|()| hints)
     }
 }
 

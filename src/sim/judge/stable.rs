@@ -129,8 +129,8 @@ impl StableStorage {
     /// Discards the cached state of a disk, reads its hints, and starts tailing its log.
     pub fn start(&mut self, number: usize, host: &Host) {
         let mut remains = remains::after_power_loss(host);
-        let recovered = remains.as_ref().map(Remains::appended).unwrap_or_default();
-        let hints = remains.as_mut().map(Remains::hints).unwrap_or_default();
+        let recovered = remains.as_ref().map_or_default(Remains::appended);
+        let hints = remains.as_mut().map_or_default(Remains::hints);
         let hints = hints
             .into_iter()
             .map(|(target, key, clock)| {
@@ -262,7 +262,7 @@ impl StableStorage {
         read.get_or_insert_with(key.clone(), || {
             let remains = remains::after_power_loss(&hosts[disk_of(number, hosts)]);
             let held = remains.and_then(|mut remains| remains.load(key));
-            held.map(|held| held.clock().clone()).unwrap_or_default()
+            held.map_or_default(|held| held.clock().clone())
         })
     }
 

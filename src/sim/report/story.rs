@@ -100,8 +100,12 @@ fn hash_found(world: &World, read: &Operation) -> Option<String> {
     let mut kinds = world.history().iter().filter(|one| one.key == read.key).map(|one| one.kind);
     let is_hash =
         kinds.all(|kind| !kind.has_operand() || matches!(kind, Kind::Hset | Kind::Hdel | Kind::Hincr));
-    let fields: Vec<String> =
-        values.chunks_exact(2).map(|pair| format!("{}={}", shown(&pair[0]), shown(&pair[1]))).collect();
+    let fields: Vec<String> = values
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|pair| format!("{}={}", shown(&pair[0]), shown(&pair[1])))
+        .collect();
     (is_hash && !fields.is_empty()).then(|| format!("found {{{}}}", fields.join(" ")))
 }
 
@@ -113,13 +117,13 @@ pub fn first_attempt(world: &World, operation: &Operation) -> Option<usize> {
 
 /// Returns a remark such as ` (retry of op 3)`, or an empty string.
 pub fn retry(world: &World, operation: &Operation) -> String {
-    first_attempt(world, operation).map(|first| format!(" (retry of op {})", first + 1)).unwrap_or_default()
+    first_attempt(world, operation).map_or_default(|first| format!(" (retry of op {})", first + 1))
 }
 
 /// Describes a client's request, such as `put k1 = 7`.
 pub fn request(operation: &Operation) -> String {
     let Operation { kind, key, value, .. } = operation;
-    let value = value.as_deref().map(|value| format!(" = {}", shown(value))).unwrap_or_default();
+    let value = value.as_deref().map_or_default(|value| format!(" = {}", shown(value)));
     let replaces = match &operation.context {
         Some(context) if operation.is_strong && *kind != Kind::Get => match context.is_empty() {
             true => ", if it has no value",

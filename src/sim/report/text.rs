@@ -23,7 +23,7 @@ pub fn short(ended: &Ended, setting: &Setting) -> String {
     let (world, width) = (&ended.world, setting.width);
     let columns = axis(width.saturating_sub(BESIDE_AXIS).clamp(AXIS / 2, AXIS), width);
     if ended.verdict != Verdict::Pass {
-        let story = Partition::of(world).map(|partition| partition.story).unwrap_or_default();
+        let story = Partition::of(world).map_or_default(|partition| partition.story);
         let picture = picture::brief(ended, columns).map(|row| row.cut(width)).concat();
         return failure::render(ended, setting, &story, &picture);
     }
@@ -71,7 +71,7 @@ fn outcomes(world: &World, writes: bool) -> String {
     let all = || world.history().iter().filter(|operation| operation.is_write() == writes);
     let Classes { ok, rejected, unknown } = Classes::of(all());
     let stale = if writes { None } else { stats::staleness(world) };
-    let stale = stale.map(|of| format!(" ({} stale)", of.stale)).unwrap_or_default();
+    let stale = stale.map_or_default(|of| format!(" ({} stale)", of.stale));
     let latency =
         stats::latency(all()).map(|of| format!("; p50 {}, p99 {}", Duration(of.p50), Duration(of.p99)));
     format!("{ok} ok{stale}, {rejected} rejected, {unknown} unknown{}", latency.unwrap_or_default())

@@ -65,6 +65,7 @@ const PAUSES_MAX: usize = 40;
 pub type Search<'a> = dyn Fn(usize, &(dyn Fn(usize) -> Tried + Sync)) -> Option<Vec<Tried>> + 'a;
 
 /// The error returned when a search runs out of time.
+#[derive(Debug)]
 pub struct TimeUp;
 
 type Progress<T> = Result<T, TimeUp>;
@@ -464,6 +465,7 @@ impl<'a> Shrinker<'a> {
 #[cfg(test)]
 mod tests {
     use core::cell::RefCell;
+    use std::assert_matches;
 
     use super::*;
     use crate::base::time::Instant;
@@ -489,7 +491,7 @@ mod tests {
         let mut shrinker = Shrinker::new((failure, seen), |_, _, _| unreachable!(), &search, &|_, _| {});
         let table = "cluster.nodes = 1\nrun.duration = '1s'\nclients = []\nfault = []".parse().expect("TOML");
         let listed = Plan { table, ..shrinker.best.clone() };
-        assert!(matches!(shrinker.begin(&listed, None), Ok(false)));
+        assert_matches!(shrinker.begin(&listed, None), Ok(false));
         let batches = |counts: &[usize]| counts.iter().filter(|&&count| count == BATCH).count();
         counts.take().split(|&count| count == 2).map(batches).collect()
     }

@@ -211,8 +211,8 @@ impl Action {
             (Action::Partition { sides: ends, .. } | Action::Link { ends, .. }, _) => ends.clone(),
             (Action::Replicas { n }, _) => format!("N={n}"),
             (Action::Configure { node, zone, capacity }, _) => {
-                let zone = zone.as_ref().map(|zone| format!(" zone={zone}")).unwrap_or_default();
-                let capacity = capacity.map(|capacity| format!(" capacity={capacity}")).unwrap_or_default();
+                let zone = zone.as_ref().map_or_default(|zone| format!(" zone={zone}"));
+                let capacity = capacity.map_or_default(|capacity| format!(" capacity={capacity}"));
                 format!("n{}{zone}{capacity}", node + 1)
             }
             (Action::Commit { node, join, leave, n }, _) => {
@@ -220,11 +220,11 @@ impl Action {
                     ..=NAMED_MAX => nodes.iter().map(|node| format!(" {sign}n{}", node + 1)).collect(),
                     count => format!(" {sign}{count} nodes"),
                 };
-                let n = n.map(|n| format!(" N={n}")).unwrap_or_default();
+                let n = n.map_or_default(|n| format!(" N={n}"));
                 format!("at n{}{}{}{n}", node + 1, signed('+', join), signed('-', leave))
             }
             (_, [Some(one), Some(other)]) => format!("n{} and n{}", one + 1, other + 1),
-            (_, [one, _]) => one.map(|node| format!("n{}", node + 1)).unwrap_or_default(),
+            (_, [one, _]) => one.map_or_default(|node| format!("n{}", node + 1)),
         }
     }
 

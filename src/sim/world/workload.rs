@@ -342,7 +342,7 @@ impl Client {
     /// Merges a response's context into the session's accumulated context for the key.
     fn remember(&mut self, cluster: ClusterId, key: &Bytes, context: &Bytes) {
         let open = |token: &Bytes| context::open(cluster, key, token).unwrap_or_default();
-        let mut all = self.seen.get(key).map(open).unwrap_or_default();
+        let mut all = self.seen.get(key).map_or_default(open);
         all.join(&open(context));
         let token = match context::is_revision(context) {
             true => context::seal_revision(&all),

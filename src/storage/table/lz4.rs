@@ -1,7 +1,7 @@
 //! A decoder for the LZ4 block format.
 //!
-//! `lz4_flex` handles compression, but its safe decoder copies overlapping matches one byte at a time. Runs of repeated
-//! bytes, such as padding, produce overlapping matches, which then dominate the decoding time.
+//! `lz4_flex` handles compression, but its decoder takes more than twice as long for overlapping matches. Runs of
+//! repeated bytes, such as padding, produce such matches, which then dominate the decoding time.
 //!
 //! ```text
 //! sequence: token u8 | more literal length | literals | offset u16 | more match length

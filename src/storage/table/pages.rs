@@ -149,7 +149,7 @@ impl<'a> Pages<'a> {
         if let Some(kept) = self.cache.as_deref().and_then(|cache| cache.filter(table.number)) {
             return kept.clone();
         }
-        self.footer(table).map(|footer| self.filter(table.file(), footer.filter)).unwrap_or_default()
+        self.footer(table).map_or_default(|footer| self.filter(table.file(), footer.filter))
     }
 
     /// Returns the filter that a handle points to. If the filter is damaged, returns a replacement that matches every

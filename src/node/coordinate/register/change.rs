@@ -94,10 +94,7 @@ fn change(
                 (old.clone(), *until, 1)
             }
             [Edit { field: None, update: Update::Expire(_) }] => {
-                return Ok(written(
-                    state.versions().first().map(|version| version.dot).unwrap_or_default(),
-                    0,
-                ));
+                return Ok(written(state.versions().first().map_or_default(|version| version.dot), 0));
             }
             _ => return Err(Rejection::Register),
         },

@@ -57,7 +57,7 @@ impl Contention {
 /// Returns whether a read's timeout leaves enough time to forward it.
 pub fn has_time(read: &Request, ctx: &Context) -> bool {
     let timeout = read.options.timeout.unwrap_or(ctx.config.consistency.timeout);
-    let replicas = ctx.placement.map(|it| it.replicas(slot_of(&read.key))).unwrap_or_default();
+    let replicas = ctx.placement.map_or_default(|it| it.replicas(slot_of(&read.key)));
     replicas.iter().all(|&node| ctx.zone_distance(node).saturating_mul(TRIPS) <= timeout)
 }
 

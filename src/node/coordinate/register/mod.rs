@@ -251,7 +251,7 @@ impl Registers {
             Some(accepted) => next.accept(accepted.repeated(ballot)),
             None => {
                 next.accept(Accepted::new(ballot, base.accepted()));
-                let dot = next.versions().first().map(|version| version.dot).unwrap_or_default();
+                let dot = next.versions().first().map_or_default(|version| version.dot);
                 round.proposed.push(ProposedChange {
                     ballot,
                     dot,

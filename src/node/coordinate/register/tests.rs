@@ -1,3 +1,5 @@
+use core::assert_matches;
+
 use super::*;
 use crate::base::id::{ClientTag, RequestId, Zone};
 use crate::causal::dot::Write;
@@ -166,7 +168,7 @@ fn a_hot_key_applies_each_queued_request_once() {
     proposer.age = Duration::from_secs(1);
     add_with_ids(&mut proposer, (0..200).chain([5]));
     let mut outcomes = proposer.outcomes();
-    assert!(matches!(outcomes.pop(), Some(Outcome::Unknown { .. })), "its own batch has evicted the request");
+    assert_matches!(outcomes.pop(), Some(Outcome::Unknown { .. }), "its own batch has evicted the request");
     assert!(outcomes.len() == 200 && outcomes.iter().all(|it| matches!(it, Outcome::Written { .. })));
     for number in [200, 6, 201] {
         proposer.id = Some(RequestId { client: 1, number });
@@ -177,10 +179,7 @@ fn a_hot_key_applies_each_queued_request_once() {
         proposer.accept(op);
     }
     let outcomes = proposer.outcomes();
-    assert!(
-        matches!(outcomes[..], [_, Outcome::Unknown { .. }, Outcome::Written { result: 202, .. }]),
-        "{outcomes:?}"
-    );
+    assert_matches!(outcomes[..], [_, Outcome::Unknown { .. }, Outcome::Written { result: 202, .. }]);
 }
 
 #[test]
@@ -377,7 +376,7 @@ fn the_outcome_is_unknown_if_the_register_was_swept_after_the_proposal() {
     let swept = Arc::new(Siblings::missing(own.versions()[0].dot.series() + 1));
     let holds = RegisterAnswer::Holds { state: swept, is_vote: true };
     (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
-    assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
+    assert_matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]);
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
 }
 
@@ -424,7 +423,7 @@ fn a_read_reproposes_a_state_from_before_a_layout_change() {
     [(1, newer), (2, older)].into_iter().for_each(|(node, state)| proposer.answer(op, node, holds(state)));
     let (op, _) = proposer.proposed();
     proposer.accept(op);
-    assert!(matches!(proposer.outcomes().last(), Some(Outcome::Found { values, .. }) if values.len() == 1));
+    assert_matches!(proposer.outcomes().last(), Some(Outcome::Found { values, .. }) if values.len() == 1);
 }
 
 /// A single proposal contains both a delete and a put-if-absent. Only replica 3 accepts the proposal. The delete then
@@ -449,7 +448,7 @@ fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
         proposer.registers.tasks.iter().find(|(_, task)| is_delete(task)).expect("the delete is waiting");
     let Proposer { bench, registers, .. } = &mut proposer;
     bench.act(|replica, ctx| registers.expire(delete, replica, ctx));
-    assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
+    assert_matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]);
 
     let (op, repeated) = proposer.promise(&state);
     assert_eq!((proposer.outcomes(), repeated.versions()), (Vec::new(), state.versions()));
@@ -472,7 +471,7 @@ fn a_rejected_proposal_for_a_swept_key_is_not_retried_with_an_empty_state() {
     let (op, _) = proposer.asked();
     let swept = RegisterAnswer::Holds { state: Arc::default(), is_vote: true };
     (1..=2).for_each(|node| proposer.answer(op, node, swept.clone()));
-    assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
+    assert_matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]);
     assert_eq!(proposer.bench.sent(), []);
 }
 

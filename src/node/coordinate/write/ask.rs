@@ -75,6 +75,8 @@ pub struct Quorum {
     replicas: Replicas,
     demand: Demand,
     merged: Mask,
+    /// A node that has reported a [twin](super::twins). The query waits for its answer too.
+    reporter: Option<NodeId>,
 }
 
 impl Quorum {
@@ -171,8 +173,19 @@ pub fn first_quorum(
 }
 
 /// Returns the quorum for a query that needs a majority of the copies, whatever the write's own W.
-pub fn majority(route: &Route, consistency: &Consistency, ctx: &Context) -> Option<Quorum> {
+fn majority(route: &Route, consistency: &Consistency, ctx: &Context) -> Option<Quorum> {
     write_quorum(route, &Consistency { w: Level::Quorum, ..*consistency }, ctx)
+}
+
+/// Returns the quorum for a query that also needs the copy of `reporter`.
+pub fn majority_with(
+    reporter: NodeId,
+    route: &Route,
+    consistency: &Consistency,
+    ctx: &Context,
+) -> Option<Quorum> {
+    let reporter = Some(reporter).filter(|&node| node != ctx.me());
+    Some(Quorum { reporter, ..majority(route, consistency, ctx)? })
 }
 
 /// Returns whether a stale copy would spoil the write for good. That includes an edit that would discard expired data,
@@ -192,7 +205,7 @@ fn write_quorum(route: &Route, consistency: &Consistency, ctx: &Context) -> Opti
     let is_majority = consistency.w.is_majority(route.placement.layout().n);
     let need = replicas.need(if is_majority { Level::Quorum } else { consistency.w }).ok()?;
     let merged = replicas.mask(|node| node == ctx.me());
-    Some(Quorum { replicas, demand: Demand { knob: Knob::W, need }, merged })
+    Some(Quorum { replicas, demand: Demand { knob: Knob::W, need }, merged, reporter: None })
 }
 
 impl Question {
@@ -253,20 +266,27 @@ impl Question {
 
     /// Returns whether it is too early to give up, because a [fragile](is_fragile) write has seen only a minority of
     /// the copies, or lacks a node's hints. The late replicas would go on to acknowledge it. Nodes that have stopped or
-    /// have long been silent get no extra time, or every such write would stall.
+    /// have long been silent get no extra time, or every such write would stall. The reporter of a twin gets the same
+    /// time.
     fn doubts_copy(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let lacks_copies = ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2);
         let slot = slot_of(&self.request.key);
         let is_needed = |node| lacks_copies && ctx.may_respond(node) || is_worth_waiting_for(node, slot, ctx);
-        self.waits_for.iter().copied().any(is_needed)
-            && ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
-            && is_fragile(&self.request, replica, ctx)
+        ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
+            && (self.missing_reporter().is_some_and(|node| ctx.may_respond(node))
+                || self.waits_for.iter().copied().any(is_needed) && is_fragile(&self.request, replica, ctx))
+    }
+
+    /// Returns the node that has reported a twin, if it has not answered yet.
+    fn missing_reporter(&self) -> Option<NodeId> {
+        self.quorum.as_ref()?.reporter.filter(|node| self.waits_for.contains(node))
     }
 
     /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.
     fn is_answered(&self) -> bool {
         let is_met = |quorum: &Quorum| {
             quorum.shortfall().is_none()
+                && self.missing_reporter().is_none()
                 && self.waits_for.iter().all(|node| quorum.replicas.nodes().contains(node))
         };
         self.waits_for.is_empty() || self.quorum.as_ref().is_some_and(is_met)
@@ -327,6 +347,8 @@ impl Questions {
         let mut waits_for =
             if is_strict { Vec::new() } else { inquiry.keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
+        let reporter = quorum.as_ref().and_then(|quorum| quorum.reporter);
+        waits_for.extend(reporter.filter(|node| !waits_for.contains(node)));
         waits_for.retain(|&node| {
             node != ctx.me() && (is_strict || ctx.responds(node) || quorum.is_some() && ctx.usable(node))
         });

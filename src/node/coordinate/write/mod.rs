@@ -118,10 +118,10 @@ impl Writes {
             Some(Learned::Latest(_) | Learned::Moved) | None => (ask::certainty(route, ctx), 0),
         };
         if learned.is_none()
-            && let quorum @ Some(_) =
-                ask::first_quorum(request, route, consistency, replica, ctx).or_else(|| {
-                    self.twins.take(request, consistency).then(|| ask::majority(route, consistency, ctx))?
-                })
+            && let quorum @ Some(_) = match self.twins.take(request, consistency, replica, ctx) {
+                Some(reporter) => ask::majority_with(reporter, route, consistency, ctx),
+                None => ask::first_quorum(request, route, consistency, replica, ctx),
+            }
             && let Some(bytes) = can_catch_up(request, replica, ctx)?
         {
             let op = self.questions.ask(asker, route, request, consistency, quorum, ctx);
@@ -431,7 +431,9 @@ impl Writes {
                 {
                     write.forgetful.push(node);
                 }
-                beside.into_iter().for_each(|beside| self.twins.note(&write.key, &write.siblings, beside));
+                beside
+                    .into_iter()
+                    .for_each(|beside| self.twins.note(node, &write.key, &write.siblings, beside));
                 write.note_beside(beside);
                 write.count(node, ack, ctx);
                 write.release_hints(op, ack, ctx);
@@ -474,6 +476,7 @@ impl Writes {
         let write = self.open.get_mut(&op).filter(|write| write.hint_op(op, node) == hint_op);
         let Some(write) = write else { return ctx.fact(Fact::StoreLate) };
         if durable {
+            beside.into_iter().for_each(|beside| self.twins.note(node, &write.key, &write.siblings, beside));
             write.note_beside(beside);
             write.tally.hinted(node);
         } else {
@@ -506,6 +509,7 @@ impl Writes {
         write.keepers.retain(|&keeper| keeper != node);
         if let Held::Siblings(hints) | Held::Hints(hints) = held {
             let beside = hints.beside(&write.siblings);
+            beside.iter().for_each(|beside| self.twins.note(node, &write.key, &write.siblings, beside));
             write.note_beside(beside.as_ref());
         }
         self.advance(op, replica, ctx);

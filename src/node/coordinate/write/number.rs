@@ -451,6 +451,9 @@ fn with_write<V: Value>(mut seen: Clock, before: &SiblingsOf<V>, dot: Dot) -> Cl
         true => seen.record(dot),
         false => seen.record_after(before.clock(), dot),
     }
+    // A client that never reads cannot close the gap that an unseen sibling leaves, so each write would add a dot until
+    // the context became invalid. The client no longer needs the dots that earlier writes have replaced.
+    seen.shorten_cloud(|old| old != dot && before.is_replaced(old));
     seen
 }
 

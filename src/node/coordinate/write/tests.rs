@@ -1,5 +1,7 @@
 //! Tests of write coordination.
 
+use core::assert_matches;
+
 use super::*;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, Generation, Zone};
@@ -64,7 +66,7 @@ fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_lay
     });
     begun.expect("all replicas are up");
     let own = bench.sync();
-    assert!(matches!(own[..], [(ME, Message::Stored { .. })]), "{own:?}");
+    assert_matches!(own[..], [(ME, Message::Stored { .. })]);
     let layout = bench.placement.layout();
     let next = layout.next(2, layout.members()[..2].to_vec(), Vec::new()).expect("a valid layout");
     bench.placement = Placement::of(&next);
@@ -228,7 +230,7 @@ fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
     counter.edit(write, &[Edit { field: None, update: Update::Count(5) }]).expect("a new counter");
     let [_, second] = two_rounds(&counter);
     let [part] = second.parts() else { panic!("{second:?}") };
-    assert!(matches!(&part.content, PartContent::Cleared(all) if all[0].total == 5), "{part:?}");
+    assert_matches!(&part.content, PartContent::Cleared(all) if all[0].total == 5, "{part:?}");
 }
 
 #[test]
@@ -261,7 +263,7 @@ fn concurrent_edits_of_a_large_key_share_a_write_and_keep_their_own_results() {
     });
     assert_eq!(bench.out.replies.len(), 20);
     for reply in &bench.out.replies {
-        assert!(matches!(reply.outcome, Outcome::Written { result, .. } if result as u64 == reply.tag.0));
+        assert_matches!(reply.outcome, Outcome::Written { result, .. } if result as u64 == reply.tag.0);
     }
 }
 

@@ -199,11 +199,12 @@ pub fn getex_option(words: &[&[u8]]) -> Result<Option<WallTime>, String> {
 mod tests {
     use super::*;
     use crate::real::redis::command::tests::error;
+    use std::assert_matches;
 
     #[test]
     fn an_expiry_time_that_has_passed_deletes_the_key() {
         assert_eq!(expiry_command(Some(wall())), Command::Delete { context: None });
-        assert!(matches!(expiry_command(Some(WallTime(u64::MAX))), Command::Edit { .. }));
+        assert_matches!(expiry_command(Some(WallTime(u64::MAX))), Command::Edit { .. });
     }
 
     #[test]

@@ -243,6 +243,7 @@ fn assign(args: &[&[u8]]) -> Result<Action, String> {
 mod tests {
     use super::*;
     use crate::real::redis::held::{Content, Held};
+    use std::assert_matches;
 
     #[test]
     fn a_field_with_two_types_is_listed_once() {
@@ -254,6 +255,6 @@ mod tests {
         };
         let listed = reply(hrandfield(&[b"k", b"5", b"WITHVALUES"]));
         assert_eq!(listed, Value::Pairs(vec![(Value::bulk("f"), Value::bulk("v"))]));
-        assert!(matches!(reply(hget(&[b"k", b"f"])), Value::Error(_)));
+        assert_matches!(reply(hget(&[b"k", b"f"])), Value::Error(_));
     }
 }

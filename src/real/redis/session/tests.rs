@@ -16,6 +16,7 @@ use crate::real::host::inbox::{self, Event, Outlet};
 use crate::real::redis::commands::strings::condition;
 use crate::real::redis::users::hash;
 use crate::ring::strong::StrongPrefixes;
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::vec;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -729,7 +730,7 @@ async fn a_lifetime_in_a_transaction_counts_from_exec() {
     bench.session.feed(b"EXEC\r\n", 0);
     tokio::task::yield_now().await;
     let (request, _) = bench.asked().remove(0);
-    assert!(matches!(request.command, Command::Put { expiry: Expiry::At(until), .. } if until > before));
+    assert_matches!(request.command, Command::Put { expiry: Expiry::At(until), .. } if until > before);
 }
 
 /// Inside a transaction, `WATCH` is rejected for any key, but the error does not abort the transaction.

@@ -210,9 +210,9 @@ pub fn former_keepers(members: &[Value]) -> String {
     let former = members.iter().filter(|it| it["slots"].is_null() && it["keeps_hints"] == true);
     let nodes = spaced(&former.map(|member| member["node"].clone()).collect());
     let advice = "keep them running until they have delivered these writes";
-    nodes
-        .map(|nodes| format!("WARNING: former members hold writes for other nodes: {nodes}; {advice}\n"))
-        .unwrap_or_default()
+    nodes.map_or_default(|nodes| {
+        format!("WARNING: former members hold writes for other nodes: {nodes}; {advice}\n")
+    })
 }
 
 #[cfg(test)]

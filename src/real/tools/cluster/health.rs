@@ -144,8 +144,7 @@ pub fn clock(reply: &Value) -> String {
 /// Describes what the sweep of deleted keys is waiting for.
 pub fn sweep(reply: &Value) -> String {
     let nodes = spaced(&reply["sweep_waits_for"]);
-    let mut out =
-        nodes.map(|nodes| format!("the sweep of deleted keys is waiting for {nodes}\n")).unwrap_or_default();
+    let mut out = nodes.map_or_default(|nodes| format!("the sweep of deleted keys is waiting for {nodes}\n"));
     if let Some(reason) = reply["sweep_holdup"].as_str() {
         out += &format!("the sweep is waiting on this node, because {reason}\n");
     }

@@ -6,7 +6,8 @@
 //! context:
 //!
 //! - If a write request includes a context, the response context covers exactly the write itself and whatever the
-//!   request context covers. This rule also applies to each attempt of a retried request.
+//!   request context covers. This rule also applies to each attempt of a retried request. The only exception is a full
+//!   cloud, which may omit some dots of the request context's cloud.
 //! - An edit's response context covers only the edit, because the response reveals nothing else to the client.
 //! - A write without a context replaces the data that its coordinator holds. The response context covers that data and
 //!   the write itself.
@@ -22,6 +23,7 @@ use std::format;
 use std::string::String;
 
 use crate::base::id::ClusterId;
+use crate::base::limits::ACTORS_MAX;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context::open;
@@ -81,7 +83,10 @@ fn wrong_dot(cluster: ClusterId, write: &Operation, clock: &Clock, dots: &Dots) 
             format!("covers {dot}, which the client's own context did not cover"),
         ));
     }
-    let lost = given.and_then(|given| dots.beyond(&given, clock).next());
+    let is_full = clock.cloud().len() >= ACTORS_MAX;
+    let lost = given.and_then(|given| {
+        dots.beyond(&given, clock).find(|dot| !is_full || given.cloud().binary_search(dot).is_err())
+    });
     let lost = lost.or_else(|| Some(own).filter(|own| !clock.covers(*own)));
     lost.map(|dot| finding("covers-too-little", format!("does not cover {dot}")))
 }

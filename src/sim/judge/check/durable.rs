@@ -8,6 +8,7 @@
 //!   if it may still stand. Otherwise, it may have vanished along with those versions.
 //! - A write without a context replaces everything that its coordinator holds. Its response context covers the replaced
 //!   versions. If such a write received no response and [may still stand](may_stand), it may have replaced anything.
+//! - A write that was acknowledged before another began cannot have seen it, whatever the contexts say.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with that dot also replaces the
 //! acknowledged version. The acknowledged version may therefore be missing if the contexts of later writes cover
@@ -42,6 +43,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::ClusterId;
 use crate::base::map::Map;
+use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -69,7 +71,7 @@ pub fn check(
     let (mut acknowledged, mut predicted) = (0, 0);
     for key in keys(cluster, history) {
         let found = probe.keys.get(key.name);
-        let held = found.map(Key::merged).unwrap_or_default();
+        let held = found.map_or_default(Key::merged);
         let hinted = found.map_or(&[][..], |key| &key.hinted);
         let judge = |write: &Operation, kind: &'static str, why: &dyn Fn() -> String| {
             if kind != TWICE && ghost.predicted(write) {
@@ -135,7 +137,9 @@ fn check_key(
             judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
         } else if !held.holds(dot) && !replaces_all && !is_cleared && write.lifetime.is_none() {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes, held));
-            if !known.to_another(dot) && !known.by_another_try(write, operations) {
+            if !known.to_another(dot, || first_try(write, &writes).start)
+                && !known.by_another_try(write, operations)
+            {
                 let why = || format!("lost; it was not replaced by any write that could have seen {dot}");
                 is_reported = true;
                 judge(write, "dropped", &why);
@@ -155,14 +159,17 @@ fn check_key(
 /// Returns an acknowledged write that leaves the key in existence and began after every possible removal had ended.
 fn never_removed<'a>(writes: &[&'a Operation]) -> Option<&'a Operation> {
     let last = writes.iter().copied().rfind(|write| write.dot().is_some())?;
-    let first_try =
-        writes.iter().find(|one| one.request.is_some() && one.request == last.request).unwrap_or(&last);
+    let began = first_try(last, writes).start;
     let is_harmless = |other: &&Operation| match other.class() {
         _ if other.leaves_key() == Some(true) => true,
-        Class::Ok => other.lifetime.is_none() && other.end < Some(first_try.start),
+        Class::Ok => other.lifetime.is_none() && other.end < Some(began),
         class => class == Class::Rejected,
     };
     writes.iter().all(is_harmless).then_some(last)
+}
+
+fn first_try<'a>(write: &'a Operation, writes: &[&'a Operation]) -> &'a Operation {
+    write.request.and_then(|id| writes.iter().copied().find(|one| one.request == Some(id))).unwrap_or(write)
 }
 
 /// What the writes to a key could have seen when they replaced earlier versions.
@@ -178,8 +185,9 @@ struct Known<'a> {
     anything: bool,
 }
 
-/// A context that is decoded on demand. The last few contexts usually explain every missing version.
-type Token<'a> = (&'a Bytes, OnceCell<Clock>);
+/// A write and one of its contexts, which is decoded on demand. The last few contexts usually explain every missing
+/// version.
+type Token<'a> = (&'a Operation, &'a Bytes, OnceCell<Clock>);
 
 impl<'a> Known<'a> {
     fn of(cluster: ClusterId, key: &'a Bytes, writes: &[&'a Operation], held: &Siblings) -> Known<'a> {
@@ -190,9 +198,9 @@ impl<'a> Known<'a> {
         for write in writes.iter().filter(|write| write.class() != Class::Rejected) {
             match (&write.context, &write.result) {
                 (Some(_), _) if write.dot().is_none() && !has_ids && !may_stand(write, &values) => {}
-                (Some(token), _) => known.told.push((token, OnceCell::new())),
+                (Some(token), _) => known.told.push((write, token, OnceCell::new())),
                 (None, End::Written { dot, context, .. }) => {
-                    known.found.push((*dot, (context, OnceCell::new())));
+                    known.found.push((*dot, (write, context, OnceCell::new())));
                 }
                 (None, _) => known.anything |= has_ids || may_stand(write, &values),
             }
@@ -200,7 +208,7 @@ impl<'a> Known<'a> {
         known
     }
 
-    fn open<'t>(&self, (token, clock): &'t Token) -> &'t Clock {
+    fn open<'t>(&self, (_, token, clock): &'t Token) -> &'t Clock {
         clock.get_or_init(|| context::open(self.cluster, self.key, token).unwrap_or_default())
     }
 
@@ -228,8 +236,10 @@ impl<'a> Known<'a> {
         self.found.iter().any(|(own, _)| Some(*own) != write.dot()) || operations.iter().any(is_read)
     }
 
-    fn to_another(&self, dot: Dot) -> bool {
-        let covers = |token| self.open(token).covers(dot);
+    /// Returns whether another write may have replaced the write `dot`, whose first attempt started at `began`.
+    fn to_another(&self, dot: Dot, began: impl Fn() -> Instant) -> bool {
+        let is_earlier = |other: &Operation| other.class() == Class::Ok && other.end < Some(began());
+        let covers = |token: &Token| self.open(token).covers(dot) && !is_earlier(token.0);
         self.anything
             || self.told.iter().rev().any(covers)
             || self.found.iter().rev().any(|(own, seen)| *own != dot && covers(seen))
@@ -276,6 +286,18 @@ mod tests {
         assert!(checked(&sample).ok);
         // The store drops the first version even though the second write has not seen it.
         sample.replace_held(&first);
+        let check = checked(&sample);
+        assert!(!check.ok && check.detail.contains("could have seen"), "{check:?}");
+    }
+
+    #[test]
+    fn a_write_cannot_replace_a_later_one() {
+        let mut sample = Sample::default();
+        sample.write(Kind::Put, None);
+        sample.write(Kind::Put, None);
+        assert!(checked(&sample).ok);
+        (sample.history[0].start, sample.history[0].end) = (Instant(20), Some(Instant(21)));
+        (sample.history[1].start, sample.history[1].end) = (Instant(10), Some(Instant(11)));
         let check = checked(&sample);
         assert!(!check.ok && check.detail.contains("could have seen"), "{check:?}");
     }

@@ -240,8 +240,7 @@ fn denied_data(key: &Bytes, node: &Subject) -> Option<Finding> {
 }
 
 fn denied_hints(key: &Bytes, node: &Subject) -> Option<Finding> {
-    let targets =
-        Some(node.node.replicas(key)).filter(|_| node.node.keeps_hint(key) && node.replies_from_disk())?;
+    let targets = (node.node.keeps_hint(key) && node.replies_from_disk()).then(|| node.node.replicas(key))?;
     let held = Some(node.after_kill()?.load_hints(key, targets)).filter(|held| !held.is_empty())?;
     let deed = format!("replied that it has no hint for {key:?}, but its disk holds {}", held.clock());
     Some(node.finding("hint-denied", Some(key), &deed))

@@ -6,6 +6,7 @@
 
 use std::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::id::{NodeId, OpId};
 use crate::node::coordinate::answer::Asker;
@@ -117,6 +118,12 @@ impl Transcripts {
                 Some((self.open.len() - 1, Entry::Request))
             }
             Observation::Received { from, ref message } => {
+                let shared = self.open.iter_mut().flat_map(|it| &mut it.shared);
+                for round in
+                    shared.filter(|round| Some(round.op) == message.op() && !is_ignored(message, node))
+                {
+                    round.responses.push((from.node, message.clone()));
+                }
                 let (at, round) = self.round(message.op()?).filter(|_| !is_ignored(message, node))?;
                 round.responses.push((from.node, message.clone()));
                 Some((at, Entry::Response(from)))
@@ -170,6 +177,9 @@ impl Transcripts {
             return None;
         }
         let (errand, is_new) = (node.node.errand(op)?, self.next.is_some_and(|next| op >= next));
+        if is_new && matches!(errand, Errand::Query(_)) {
+            self.share(op, errand, key);
+        }
         let is_own = errand
             .asker()
             .is_none_or(|it| matches!(it, Asker::Peer { node: peer, .. } if peer == node.node.id()));
@@ -187,6 +197,16 @@ impl Transcripts {
         round.note_request(to, message);
         self.open[at].rounds.push(round);
         Some(at)
+    }
+
+    /// Adds the new query `op` to the other edits of `key` that are still waiting.
+    fn share(&mut self, op: OpId, errand: Errand, key: &Bytes) {
+        for it in self.open.iter_mut().filter(|it| it.key == *key && it.asker != errand.asker()) {
+            let is_waiting = it.edit().is_some() && it.writes().next().is_none();
+            if is_waiting && it.shared.last().is_none_or(|round| round.op != op) {
+                it.shared.push(RoundTrip::new(op, errand));
+            }
+        }
     }
 
     /// Drops the transcripts that have changed and are now complete, and the oldest ones if there are too many.

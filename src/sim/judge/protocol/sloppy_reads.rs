@@ -8,6 +8,8 @@ use std::vec::Vec;
 
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::SortedMap;
+use crate::node::coordinate::answer::Asker;
+use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::quorum::tally::Level;
@@ -40,7 +42,10 @@ impl SloppyReads {
             return;
         }
         let (key, hosts) = (&node.world.history()[operation].key, node.world.hosts());
-        let Some((op, _)) = node.world.observations().iter().find_map(fetch) else { return };
+        // A timer may start the node's own read in the same step.
+        let is_for_client = |&op: &OpId| matches!(node.node.errand(op), Some(Errand::Read(Asker::Client(_))));
+        let mut ops = node.world.observations().iter().filter_map(fetch).map(|it| it.0);
+        let Some(op) = ops.rfind(is_for_client) else { return };
         let replicas = node.node.replicas(key);
         let asked = node.world.observations().iter().filter_map(fetch).filter(|it| it.0 == op).map(|it| it.1);
         // Beyond the limit, a node is asked only as a stand-in. The coordinator may have used up one place itself.

@@ -29,6 +29,8 @@ pub struct Transcript {
     /// The node's next operation when the transcript began.
     pub first_op: OpId,
     pub rounds: Vec<RoundTrip>,
+    /// The queries for other requests that began while this edit was waiting. A parked edit may rely on one of them.
+    pub shared: Vec<RoundTrip>,
     /// Whether the node may have recognised the request as a retry.
     pub is_retry: bool,
     pub is_answered: bool,
@@ -57,9 +59,21 @@ impl Transcript {
         first_op: OpId,
         node: &Subject,
     ) -> Transcript {
-        let (rounds, is_retry, is_answered, has_moved) = Default::default();
+        let (rounds, shared, is_retry, is_answered, has_moved) = Default::default();
         let (began, arrived) = (node.now().mono, node.world.now());
-        Transcript { asker, key, request, began, arrived, first_op, rounds, is_retry, is_answered, has_moved }
+        Transcript {
+            asker,
+            key,
+            request,
+            began,
+            arrived,
+            first_op,
+            rounds,
+            shared,
+            is_retry,
+            is_answered,
+            has_moved,
+        }
     }
 
     pub fn command(&self) -> Option<&Command> {

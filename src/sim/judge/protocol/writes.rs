@@ -91,7 +91,7 @@ fn has_caught_up(it: &Transcript, written: &Siblings, node: &Subject) -> Option<
         let other = other.filter(|_| needs_latest && is_new && it.queries().next().is_none())?;
         format!("removed data or changed the lifetime of {key:?} without asking {other} for its copy")
     } else {
-        let copies = it.queries().flat_map(RoundTrip::copies);
+        let copies = it.queries().chain(&it.shared).flat_map(RoundTrip::copies);
         let merged = copies.filter(|(_, copy)| dots(copy).all(|dot| written.clock().covers(dot)));
         let merged = 1 + merged.map(|(from, _)| from).collect::<SortedSet<_>>().len();
         let replicas = Some(node.node.placement()?.layout().copies()).filter(|&all| 2 * merged <= all)?;

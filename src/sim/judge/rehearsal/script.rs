@@ -225,7 +225,7 @@ impl Rehearsal {
             return Some((key.clone(), Owed::Promise(ballot)));
         }
         let key = Bytes::new(format!("{PREFIX}{}", draws.below(OWN_KEYS)).as_bytes());
-        let replicas = Some(node.replicas(&key)).filter(|_| !placement.is_strong(&key))?;
+        let replicas = (!placement.is_strong(&key)).then(|| node.replicas(&key))?;
         let words = log(draws, 1, 1_000);
         let value: Vec<u8> = (0..words).flat_map(|_| draws.next().to_le_bytes()).collect();
         let (actor, above) =

@@ -47,7 +47,8 @@ pub fn draw(draft: &mut Draft) {
     let second = choose(draws, theme, |theme| theme.second);
     let mut handicaps: Vec<_> = theme.handicaps.iter().copied().filter(|_| percent(draws, 75)).collect();
     let other = pick(draws, &THEMES);
-    handicaps.extend(Some(pick(draws, other.handicaps)).filter(|_| percent(draws, 30)));
+    let extra = pick(draws, other.handicaps);
+    handicaps.extend(percent(draws, 30).then_some(extra));
 
     let beat = log(draws, theme.beat.0, theme.beat.1);
     let start = if handicaps.contains(&Handicap::Sweeps) && percent(draws, 50) { SWEPT } else { FILLED };

@@ -1,5 +1,7 @@
 //! Tests for pipelined commands that wait for their keys.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Bench {
@@ -95,7 +97,7 @@ fn the_lifetime_in_a_deferred_command_counts_from_its_start() {
     let before = crate::real::host::clock::wall();
     bench.wave();
     let (request, _) = bench.asked().remove(0);
-    assert!(matches!(request.command, Command::Put { expiry: Expiry::At(until), .. } if until > before));
+    assert_matches!(request.command, Command::Put { expiry: Expiry::At(until), .. } if until > before);
 }
 
 #[test]

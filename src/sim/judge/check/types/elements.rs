@@ -131,7 +131,7 @@ impl<'a> Elements<'a> {
         stands: impl Fn(&&Edit) -> bool,
         found: &mut dyn FnMut(Finding),
     ) {
-        for pair in values.chunks_exact(2) {
+        for pair in values.as_chunks::<2>().0 {
             let (name, value) = (&pair[0][..], &pair[1][..]);
             let explains = |add: &&Edit| add.kind == Kind::Hincr || pairs(add).contains(&(name, value));
             if self
@@ -185,7 +185,7 @@ impl<'a> Elements<'a> {
                 judge(None, only, &writes);
             }
         }
-        for pair in values.chunks_exact(2) {
+        for pair in values.as_chunks::<2>().0 {
             let Some(Element { adds, removes, .. }) = self.0.get(&pair[0][..]) else { continue };
             let writes = adds.iter().chain(removes).copied().filter(|edit| OF_HASHES.contains(&edit.kind));
             judge(Some(&pair[0]), &pair[1], &writes.collect::<Vec<_>>());
