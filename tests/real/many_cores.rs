@@ -3,8 +3,10 @@ use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use kvsim::real::host::backup::Moment;
+
 use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, kvnode};
-use crate::members::turn;
+use crate::members::{cluster, turn};
 
 const KEYS: usize = 100;
 
@@ -29,9 +31,9 @@ fn json(args: &[&str]) -> serde_json::Value {
 
 /// Waits until `members` members have been assigned slots, then returns the cluster status.
 fn settled(process: &Node, members: usize) -> serde_json::Value {
-    process.connect();
     eventually("a settled layout", || {
-        let status = json(&["cluster", "status", "--node", &process.client.to_string()]);
+        // The command times out if a member is busy writing its layouts to a slow disk.
+        let status: serde_json::Value = serde_json::from_str(&cluster(process, "status --json")).ok()?;
         let listed = status["members"].as_array()?.iter();
         let owners = listed.filter(|member| member["slots"].as_u64() > Some(0) && member["state"] == "up");
         (owners.count() == members && status["changing"] == false).then_some(status)
@@ -192,7 +194,10 @@ fn a_backup_fails_if_a_member_has_lost_the_only_copy_of_its_keys() {
     fs::remove_dir_all(process.data().join("member-2")).expect("it exists");
     process.start();
     eventually("the empty member's layout", || {
-        (process.log().matches("layout 2 is in force").count() == 4).then_some(())
+        let reply = process.connect().insist(&["KV.BACKUP"]);
+        let members = serde_json::Deserializer::from_slice(reply.bytes()).into_iter::<Moment>();
+        let members = members.map(|member| member.expect("a description"));
+        (members.filter(|member| member.layouts().is_some()).count() == 2).then_some(())
     });
     let (backup, node) = (scratch.0.join("backup"), process.client.to_string());
     let command = ["backup", backup.to_str().expect("UTF-8"), "--node", &node];
