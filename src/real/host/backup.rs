@@ -16,12 +16,14 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
+use crate::base::id::NodeId;
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileKind, FileName, read_all};
 use crate::node::look::Look;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::Answer;
+use crate::ring::placement::Placement;
 
 pub const NO_MEMBER: &str = "this node is not a member of a cluster, so its backup may hold no keys";
 const DISPLACED: &str = "the `data` path no longer leads to the node's directory: put it back, and retry";
@@ -66,7 +68,7 @@ pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
     let text = found.and_then(|moment| {
         let (address, durable) = (Some(look.config().address.to_string()), Some(look.durable().0));
         let (warning, neighbours) = (warning(look), neighbours(look));
-        let is_only_host = look.placement().is_some_and(|placement| placement.oldest().layout().hosts() == 1);
+        let is_only_host = look.placement().is_some_and(has_data_on_one_host);
         let moment = Moment { address, warning, durable, neighbours, is_only_host, ..moment };
         // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
@@ -77,10 +79,18 @@ pub fn describe(disk: &mut Impatient, look: Look) -> Answer {
 fn neighbours(look: Look) -> Vec<String> {
     let me = look.view().own_news().card.node;
     let Some(placement) = look.placement() else { return Vec::new() };
-    let is_neighbour =
-        |node| node != me && placement.member(node).is_some() && placement.shares_host(me, node);
-    let cards = look.view().members().into_iter().filter(|(card, _)| is_neighbour(card.node));
+    let cards = look.view().members().into_iter().filter(|(card, _)| is_neighbour(placement, me, card.node));
     cards.map(|(card, _)| card.address.to_string()).collect()
+}
+
+/// A host that is still joining may not have received any keys.
+fn has_data_on_one_host(placement: &Placement) -> bool {
+    placement.oldest().layout().hosts() == 1
+}
+
+/// A member that is leaving counts too, because it may not have handed over its keys.
+fn is_neighbour(placement: &Placement, me: NodeId, node: NodeId) -> bool {
+    node != me && placement.member(node).is_some() && placement.shares_host(me, node)
 }
 
 fn warning(look: Look) -> Option<String> {
@@ -117,4 +127,39 @@ fn moment(disk: &mut RealDisk) -> Result<Moment, DiskError> {
         }
     }
     Ok(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::Zone;
+    use crate::base::site::Site;
+    use crate::ring::history::History;
+    use crate::ring::layout::{Layout, Member};
+
+    /// Returns the placements during and after a change from nodes 1 and 2 on host `a` to the given nodes and hosts.
+    fn change_to(next: &[(u64, &str)]) -> [Placement; 2] {
+        let layout = |version, nodes: &[(u64, &str)]| {
+            let site = |host: &str| Site { zone: Zone("z".into()), host: Some(host.into()) };
+            let members = nodes.iter().map(|&(node, host)| Member::new(NodeId(node), site(host), 1, node));
+            Layout::new(version, 3, members.collect()).expect("the layout is valid")
+        };
+        let history = History::from(layout(1, &[(1, "a"), (2, "a")])).followed_by(layout(2, next));
+        let history = history.expect("the history has room");
+        [history.clone(), history.settled()].map(|it| Placement::during(&it, None).expect("a placement"))
+    }
+
+    #[test]
+    fn a_second_host_counts_only_once_it_has_received_the_data() {
+        let placements = change_to(&[(1, "a"), (2, "a"), (3, "b")]);
+        assert_eq!(placements.each_ref().map(has_data_on_one_host), [true, false]);
+    }
+
+    #[test]
+    fn a_leaving_member_is_a_neighbour_until_it_has_handed_over_its_data() {
+        let neighbours = change_to(&[(1, "a"), (3, "b"), (4, "a")]).map(|placement| {
+            Vec::from_iter((1..=5).filter(|&node| is_neighbour(&placement, NodeId(1), NodeId(node))))
+        });
+        assert_eq!(neighbours, [&[2, 4][..], &[4]]);
+    }
 }
