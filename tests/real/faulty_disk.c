@@ -2,6 +2,9 @@
 // removals block. While the file $FROZEN exists, only writes block. While the file $FULL exists, writes fail with a
 // disk-full error. While the file $STUCK exists, the loads of the reader threads block. While the file $NO_FILES
 // exists, creating a file fails with a disk-full error until the node has closed a deleted file, as on a full XFS.
+//
+// Syncs never reach the real disk. After a slow sync, a node waits for its disk for some seconds, so a stall of the
+// real disk just before a planned hang would block the node.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -21,12 +24,12 @@ static void hang(void) {
 
 int fdatasync(int file) {
     hang();
-    return syscall(SYS_fdatasync, file);
+    return 0;
 }
 
 int fsync(int file) {
     hang();
-    return syscall(SYS_fsync, file);
+    return 0;
 }
 
 int unlink(const char *path) {

@@ -155,10 +155,30 @@ fn a_stop_records_the_end_of_the_log_if_only_the_reserve_has_room_for_a_file() {
     assert_ne!(fs::read(&path).expect("the file exists"), before);
 }
 
+#[test]
+fn a_stop_replaces_a_deleted_identity_file_even_if_the_disk_is_slow() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch);
+    fs::write(scratch.0.join("hang"), "").expect("a new file");
+    fs::remove_file(node.data().join("identity-0000000000")).expect("it exists");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::sleep(Duration::from_secs(1));
+            fs::remove_file(scratch.0.join("hang")).expect("it exists");
+        });
+        assert!(node.terminate().success());
+    });
+    assert!(node.log().contains("another program has deleted"));
+    node.start();
+    assert_eq!(node.connect().insist(&["GET", "old"]), Value::from("value"));
+}
+
 /// Evicts the node's files from the page cache. Returns false if the file system does not report misses, as tmpfs.
 fn evict(node: &Node) -> bool {
     let files = fs::read_dir(node.data()).expect("a directory").flatten();
     let is_missed = |file: &File| {
+        // Only clean pages can be evicted.
+        file.sync_data().expect("the disk works");
         fadvise(file, 0, None, Advice::DontNeed).expect("a regular file");
         preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
     };

@@ -501,6 +501,7 @@ impl Owner {
     }
 
     fn close(&mut self, why: Ended) -> Ended {
+        self.disk.become_patient();
         let mut env = Env::new(self.clock.now(), &mut self.disk, &mut self.out);
         self.node.close(&mut env);
         self.drain().unwrap_or(why)

@@ -35,6 +35,7 @@ pub struct Impatient {
     disk: RealDisk,
     calls: Sender<Call>,
     backlog: Arc<Backlog>,
+    is_patient: bool,
     pub traffic: LogTraffic,
 }
 
@@ -79,7 +80,13 @@ impl Impatient {
                 shared.calls.fetch_sub(1, Ordering::Release);
             }
         })?;
-        Ok(Impatient { disk, calls, backlog, traffic: LogTraffic::default() })
+        Ok(Impatient { disk, calls, backlog, is_patient: false, traffic: LogTraffic::default() })
+    }
+
+    /// Makes the disk count as responsive from now on. A stopping node cannot postpone any work: if it did not replace
+    /// a deleted identity file because the disk is slow, it could not start again.
+    pub fn become_patient(&mut self) {
+        self.is_patient = true;
     }
 
     /// Returns the latest range for which [`Disk::prefetch`] has returned false on this handle.
@@ -185,7 +192,8 @@ impl Disk for Impatient {
     /// later calls return false until they have finished.
     fn responds(&mut self) -> bool {
         let mut expected = lock(&self.backlog.expected);
-        if expected.trusted_since.is_some_and(|since| since.elapsed() < TRUST) && !expected.is_late {
+        let is_trusted = expected.trusted_since.is_some_and(|since| since.elapsed() < TRUST);
+        if self.is_patient || is_trusted && !expected.is_late {
             return true;
         }
         let is_slow = expected.probe.is_some();
