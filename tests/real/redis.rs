@@ -1,6 +1,6 @@
 //! Tests for Redis commands on a three-node cluster. The replies must match Redis's.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
@@ -94,7 +94,8 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     let ports = free_ports(6);
     let mut nodes = [0, 1, 2].map(|number| {
         let folder = scratch.0.join(format!("n{number}"));
-        Node::new(folder, ports[number], ports[3 + number], &ports[3..], "")
+        // A slow sync would use up a part of the lifetimes that the test compares.
+        Node::new(folder, ports[number], ports[3 + number], &ports[3..], "sync = false")
     });
     nodes.iter_mut().for_each(Node::start);
     nodes.iter().for_each(|node| node.await_members(3));
@@ -108,8 +109,13 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     a_cache_script_runs_on_an_ordinary_key(&mut a, &mut b);
 
     // Key expiry takes effect on every node.
-    check(&mut a, &[("SET brief v PX 300", "OK")]);
-    assert_eq!(say(&mut b, "GET brief"), "v");
+    let early = eventually("a read within the lifetime", || {
+        let began = Instant::now();
+        check(&mut a, &[("SET brief v PX 300", "OK")]);
+        let reply = say(&mut b, "GET brief");
+        (began.elapsed() < Duration::from_millis(290)).then_some(reply)
+    });
+    assert_eq!(early, "v");
     std::thread::sleep(Duration::from_millis(310));
     check(&mut b, &[("GET brief", "nil"), ("EXISTS brief", ":0"), ("DEL brief", ":0")]);
     every_node_lists_all_keys(&mut a, &mut b);

@@ -130,8 +130,12 @@ fn a_forged_layout_takes_over_a_node_only_if_it_has_no_secret() {
     }
 
     let mut stream = TcpStream::connect(open.peer).expect("it listens");
-    stream.write_all(&[&b"kvp\x01\x00"[..], &frame].concat()).expect("the connection is open");
-    eventually("the forged layout", || (open.info("layout") == 7).then_some(()));
+    stream.write_all(b"kvp\x01\x00").expect("the connection is open");
+    // A node ignores a layout while its disk is slow, and relies on its peers to send it again.
+    eventually("the forged layout", || {
+        stream.write_all(&frame).expect("the connection is open");
+        (open.info("layout") == 7).then_some(())
+    });
     assert_ne!(open.connect().call(&["GET", "k"]), Value::from("v"));
 
     assert_eq!((closed.info("layout"), closed.info("members_up")), (1, 1));

@@ -24,10 +24,13 @@ fn concurrent_changes_through_all_nodes_are_applied_one_at_a_time() {
     nodes[0].connect().insist(&["SET", "strong:swapped", "first"]);
     let change = |number: usize| {
         let mut client = nodes[number].connect();
+        // Rivals on a slow disk can delay a change for longer than the default timeout.
+        assert!(!call(&mut client, "KV.DEFAULTS TIMEOUT 30000").is_error());
         let replies = (0..CHANGES).map(|change| {
             let old = call(&mut client, &format!("GETSET strong:swapped {number}-{change}"));
-            let Value::Integer(length) = call(&mut client, "APPEND strong:long x") else {
-                panic!("no length")
+            let length = call(&mut client, "APPEND strong:long x");
+            let (false, &Value::Integer(length)) = (old.is_error(), &length) else {
+                panic!("{old:?}, {length:?}")
             };
             (old.bytes().to_vec(), length)
         });

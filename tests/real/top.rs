@@ -20,7 +20,9 @@ fn top_shows_the_load_on_each_node_and_which_node_is_down() {
     let ports = free_ports(4);
     let mut nodes = [0, 1].map(|number| {
         let folder = scratch.0.join(format!("n{number}"));
-        Node::new(folder, ports[number], ports[2 + number], &ports[2..], &format!("node = 'n{}'", number + 1))
+        // With syncs, the rate of requests would depend on the speed of the disk.
+        let more = format!("node = 'n{}'\nsync = false", number + 1);
+        Node::new(folder, ports[number], ports[2 + number], &ports[2..], &more)
     });
     nodes.iter_mut().for_each(Node::start);
     nodes.iter().for_each(|node| node.await_members(2));

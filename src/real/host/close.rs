@@ -65,11 +65,12 @@ mod tests {
     use std::time::Duration;
     use std::vec::Vec;
 
-    /// A file that is slow to close and reports which thread closed it.
-    struct Slow(Sender<ThreadId>);
+    /// A file that is slow to close and reports which thread closed it. It stays open while the second channel does.
+    struct Slow(Sender<ThreadId>, mpsc::Receiver<()>);
 
     impl Drop for Slow {
         fn drop(&mut self) {
+            let _released = self.1.recv_timeout(Duration::from_secs(30));
             thread::sleep(Duration::from_millis(20));
             let _said = self.0.send(thread::current().id());
         }
@@ -79,12 +80,18 @@ mod tests {
     fn wait_blocks_until_the_thread_has_closed_all_files() {
         let (sender, dropped) = mpsc::channel();
         let closer = Closer::spawn().expect("the thread starts");
-        (0..3).for_each(|_| closer.close(Slow(sender.clone())));
+        let close = || {
+            let (hold, held) = mpsc::channel();
+            closer.close(Slow(sender.clone(), held));
+            hold
+        };
+        let holds = [close(), close(), close()];
         assert!(dropped.try_recv().is_err(), "the caller should not close the files itself");
+        drop(holds);
         closer.wait();
         let mut by: Vec<ThreadId> = dropped.try_iter().collect();
         assert_eq!(by.len(), 3);
-        closer.close(Slow(sender));
+        drop(close());
         drop(closer);
         by.extend(dropped.try_iter());
         assert_eq!(by.len(), 4, "dropping the closer should block until all files are closed");
