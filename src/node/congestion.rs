@@ -10,17 +10,17 @@
 
 use crate::base::time::{Duration, Instant};
 
-/// A queue is long if a wait in it takes more than the request timeout divided by this number.
-const LONG: u64 = 4;
+/// The number of queues through which a forwarded write and its replies may have to pass. A queue is long if that many
+/// waits in it exceed the request timeout.
+pub const QUEUES_PER_WRITE: u64 = 8;
 /// A node is congested once requests have kept timing out in its long queue for this number of request timeouts.
 const PERSISTS: u64 = 3;
 /// The number of request timeouts for which a congested node keeps its queue short.
 const TIMEOUTS: u64 = 5;
 /// How often relapses can double that number.
 const DOUBLED_MAX: u32 = 4;
-/// The number of waits in a congested node's queue that must fit into the request timeout. A forwarded write and its
-/// replies pass through up to eight queues, and the rest is a margin.
-const WAITS: u64 = 16;
+/// The number of waits in a congested node's queue that must fit into the request timeout, including a margin.
+const WAITS: u64 = 2 * QUEUES_PER_WRITE;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Congestion {
@@ -35,7 +35,7 @@ pub struct Congestion {
 impl Congestion {
     /// Records that a request has timed out in a step whose input had `waited` in the queue.
     pub fn note_timeout(&mut self, now: Instant, waited: Duration, timeout: Duration) {
-        if waited <= timeout.divided(LONG) {
+        if waited <= timeout.divided(QUEUES_PER_WRITE) {
             return;
         }
         let first =
@@ -87,8 +87,8 @@ mod tests {
     #[test]
     fn a_long_queue_causes_rejections_only_after_requests_have_timed_out_in_it() {
         assert!(!sheds(&[], (12_000, 1_500)));
-        assert!(!sheds(&series(400), (12_000, 1_500)), "a peer caused these timeouts");
-        assert_eq!([100, 101].map(|waited| sheds(&series(401), (12_000, waited))), [false, true]);
+        assert!(!sheds(&series(200), (12_000, 1_500)), "a peer caused these timeouts");
+        assert_eq!([100, 101].map(|waited| sheds(&series(201), (12_000, waited))), [false, true]);
     }
 
     #[test]

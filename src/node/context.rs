@@ -17,6 +17,7 @@ use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
 use crate::node::clocks::{PeerClocks, TimeQuestion, can_tell_time};
 use crate::node::config::Config;
+use crate::node::congestion::QUEUES_PER_WRITE;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::Env;
@@ -442,6 +443,17 @@ impl<'a> Context<'a> {
     /// Returns how long a request may take merely because the nodes are busy.
     fn queueing(&self) -> Duration {
         self.waited.saturating_mul(QUEUES)
+    }
+
+    /// Returns whether a forwarded write could take the given `time` if all nodes were as busy as this one.
+    pub fn load_explains(&self, time: Duration) -> bool {
+        time < self.waited.saturating_mul(QUEUES_PER_WRITE)
+    }
+
+    /// Returns whether `node` responds, and this node's own load explains the time that it last took.
+    pub fn is_equally_busy(&self, node: NodeId) -> bool {
+        let took = self.responses.latest(node, self.now.mono);
+        took > Duration::ZERO && self.load_explains(took) && self.usable(node) && !self.is_in_doubt(node)
     }
 
     /// Returns whether `node` responds, and another query would not add to its [congestion](super::queues).

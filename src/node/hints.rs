@@ -3,6 +3,7 @@
 //! nothing has been added to the hint in the meantime.
 
 mod delivered;
+mod ramp;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -21,6 +22,7 @@ use crate::node::context::Context;
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::hints::delivered::Delivered;
+use crate::node::hints::ramp::Ramp;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::hint_store::{self, Saved};
@@ -47,6 +49,7 @@ pub struct Hints {
     handoffs: SortedMap<OpId, Handoff>,
     delivered: Delivered,
     allowances: SortedMap<NodeId, Allowance>,
+    ramps: SortedMap<NodeId, Ramp>,
     /// How long the latest hand-off to each target took, or how long it was given before it timed out.
     durations: SortedMap<NodeId, Duration>,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
@@ -80,6 +83,7 @@ impl Hints {
             handoffs: SortedMap::new(),
             delivered: Delivered::default(),
             allowances: SortedMap::new(),
+            ramps: SortedMap::new(),
             durations: SortedMap::new(),
             swept: None,
         })
@@ -334,6 +338,7 @@ impl Hints {
         }
         self.delivered.round(ctx);
         self.allowances.retain(|&target, _| self.index.kept_for(target) > 0);
+        self.ramps.retain(|&target, _| self.index.kept_for(target) > 0);
         self.durations.retain(|&target, _| self.index.kept_for(target) > 0);
         let clients_suffer = ctx.clients.suffer();
         ctx.out.facts.extend((clients_suffer && self.index.is_moving()).then_some(Fact::HandoffSlowed));
@@ -372,15 +377,10 @@ impl Hints {
         let allowance = self.allowances.get(&target).copied().unwrap_or_default();
         let mut in_flight: usize =
             self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
-        // Every member may have hints for this target. Their windows would add up to a queue in which all time out.
-        let is_behind = ctx.responses.queues.congestion(target, ctx.now.mono).is_some()
-            && self
-                .durations
-                .get(&target)
-                .is_some_and(|&took| took > ctx.config.consistency.timeout.divided(2));
+        let ramp = self.ramps.get(&target).copied().unwrap_or_default();
         let sharers = self.index.sharers(|node| node == target || ctx.usable(node));
         while skips > 0
-            && (in_flight == 0 || !is_behind)
+            && ramp.admits(self.index.in_flight_to(target))
             && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target, sharers)
         {
@@ -480,6 +480,7 @@ impl Hints {
         }
         let took = ctx.now.mono.since(sent);
         self.durations.insert(target, took);
+        self.ramps.entry(target).or_default().note_answer(took, ctx.config.consistency.timeout, ctx.now.mono);
         self.allowances.entry(target).or_default().note(bytes, took, ctx.config.consistency.timeout);
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
@@ -505,6 +506,7 @@ impl Hints {
             ctx.fact(Fact::HandoffExpired);
             self.allowances.remove(&target);
             self.durations.insert(target, ctx.now.mono.since(sent));
+            self.ramps.entry(target).or_default().note_timeout(sent);
             self.index.failed(target, &key, version);
         }
     }

@@ -98,6 +98,11 @@ impl Loss {
     pub fn raised(known: Generation, life: u64) -> Loss {
         Loss(known.next(life))
     }
+
+    /// Returns a number that is higher for each further loss on the same disk.
+    pub fn rank(self) -> u32 {
+        self.0.count
+    }
 }
 
 impl Identity {

@@ -265,6 +265,10 @@ impl HintIndex {
         self.targets.values().any(|queue| queue.in_flight > 0)
     }
 
+    pub fn in_flight_to(&self, target: NodeId) -> usize {
+        self.targets.get(&target).map_or(0, |queue| queue.in_flight)
+    }
+
     /// Returns how many targets share the window: those that have hints in flight or for which `is_ready` holds.
     pub fn sharers(&self, is_ready: impl Fn(NodeId) -> bool) -> usize {
         self.targets.iter().filter(|&(&target, queue)| queue.in_flight > 0 || is_ready(target)).count()

@@ -568,6 +568,16 @@ impl Engine {
         })
     }
 
+    /// Like [`Engine::sync_now`], but if the disk is full, deletes the reserve and tries once more.
+    pub fn sync_with_reserve(&mut self, disk: &mut dyn Disk) -> Result<(), WriteError> {
+        let synced = self.sync_now(disk);
+        if synced != Err(WriteError::Full) || self.reserve.is_empty() {
+            return synced;
+        }
+        self.reserve.ran_out(disk);
+        self.sync_now(disk)
+    }
+
     /// Closes the store cleanly: makes all writes durable and marks the end of the log. Blocks on syncs. A closed
     /// engine accepts no writes. The files of unfinished jobs are removed when the store is next opened.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {

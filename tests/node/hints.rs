@@ -224,18 +224,32 @@ fn a_hint_for_a_node_that_left_the_layout_goes_to_a_current_replica() {
     assert!(holders.count() >= 2);
 }
 
-/// Returns the number of hints sent to a replica right after it comes back. If `clients_suffer` is set, some client
+/// Lets the slow disk of `target` catch up repeatedly, and returns the most hints that followed at once. A hand-off
+/// that has timed out starts slowly, so it takes a few rounds to fill its window.
+fn largest_burst(table: &mut Table, target: u64) -> usize {
+    let is_hint =
+        |message: &Message| matches!(message, Message::Store { key, .. } if !key.starts_with(b"other"));
+    let burst = |_| {
+        table.delivered.clear();
+        // Two syncs are enough to persist all pending hints on the target: the sync in progress and the next one.
+        (0..2).for_each(|_| table.end_syncs(target));
+        table.delivered.iter().filter(|(_, to, message)| *to == target && is_hint(message)).count()
+    };
+    (0..20).map(burst).max().expect("there are rounds")
+}
+
+/// Returns how many hints a replica receives at once after it comes back. If `clients_suffer` is set, some client
 /// requests time out beforehand.
 fn burst(clients_suffer: bool) -> usize {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, _) = table.replicas("key");
     let (keeper, away) = (replicas[0], replicas[2]);
     table.partition(&[away]);
-    for number in 0..40 {
+    for number in 0..300 {
         table.put(keeper, &format!("{{key}}{number}"), "value");
     }
     table.advance(Duration::from_secs(3));
-    assert_eq!(hints(&table), 40);
+    assert_eq!(hints(&table), 300);
     table.slow_disks.insert(replicas[1]);
     for number in 0..30 {
         if clients_suffer {
@@ -247,15 +261,14 @@ fn burst(clients_suffer: bool) -> usize {
     }
     table.slow_disks.insert(away);
     table.heal();
-    table.delivered.clear();
     table.advance(Duration::from_millis(2500));
-    table.delivered.iter().filter(|(_, to, m)| *to == away && matches!(m, Message::Store { .. })).count()
+    largest_burst(&mut table, away)
 }
 
 #[test]
 fn hint_replay_is_throttled_while_client_requests_time_out() {
     let (calm, strained) = (burst(false), burst(true));
-    assert!(calm >= 40, "only {calm} hints were sent immediately");
+    assert!(calm >= 40, "only {calm} hints were sent at once");
     assert!((1..8).contains(&strained), "{strained}");
 }
 
@@ -384,12 +397,7 @@ fn hint_replay_is_throttled_while_client_requests_are_slow() {
             }
             table.advance(Duration::from_millis(440));
         }
-        table.delivered.clear();
-        // Two syncs are enough to persist all pending hints on the target: the sync in progress and the next one.
-        (0..2).for_each(|_| table.end_syncs(away));
-        let is_hint =
-            |message: &Message| matches!(message, Message::Store { key, .. } if !key.starts_with(b"other"));
-        table.delivered.iter().filter(|(_, to, message)| *to == away && is_hint(message)).count()
+        largest_burst(&mut table, away)
     };
     let (calm, strained) = (sent(false), sent(true));
     assert!(calm >= 20 && strained <= 4, "hints sent: {strained} with slow requests, {calm} without");

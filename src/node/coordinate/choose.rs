@@ -61,15 +61,14 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
 /// nodes usually choose the same one.
 pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> Option<NodeId> {
     let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
-    let overdue = probe_overdue(&replicas, key, ctx);
+    let mut overdue = probe_overdue(&replicas, key, ctx);
     let is_ordinary = !route.placement.is_strong(key);
-    let minority = if is_ordinary { PerReplica::new() } else { slow_minority(&replicas, ctx) };
-    let mut slow = replicas.clone();
-    slow.retain(|&mut node| {
-        let is_slow = minority.contains(&node)
-            || ctx.responses.is_swamped(node, rival_distance(node, ctx), ctx.now.mono);
-        if is_ordinary { is_slow } else { ctx.responses.relapses.avoids(node, is_slow, ctx.now.mono) }
-    });
+    let slow = if is_ordinary {
+        replicas.iter().copied().filter(|&node| is_swamped(node, ctx)).collect()
+    } else {
+        overdue.retain(|&mut node| !ctx.is_equally_busy(node));
+        slow_homes(&replicas, ctx)
+    };
     replicas.order_by_key(|&node| {
         // Such a node may be unable to coordinate an edit, and frames for it queue up behind the data.
         let is_fetching = ctx.view.standing(node).transfer.is_some();
@@ -83,6 +82,25 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
     });
     first_without_doubt(&replicas, key, ctx)
         .filter(|home| *home != ctx.me() && !(is_ordinary && tried.contains(home)))
+}
+
+/// Returns the `replicas` that are too slow to be the home of a register, or have recently been so.
+///
+/// A node never finds itself slow. If the whole cluster is busy, each replica would therefore choose itself, and the
+/// duels would double the cost of a change and keep the cluster overloaded.
+fn slow_homes(replicas: &[NodeId], ctx: &mut Context) -> PerReplica<NodeId> {
+    let minority = slow_minority(replicas, ctx);
+    let mut slow: PerReplica<NodeId> = replicas.iter().copied().collect();
+    slow.retain(|&mut node| {
+        let is_slow = (minority.contains(&node) || is_swamped(node, ctx)) && !ctx.is_equally_busy(node);
+        ctx.responses.relapses.avoids(node, is_slow, ctx.now.mono)
+    });
+    let responding = slow.iter().filter(|&&node| ctx.usable(node) && !ctx.is_in_doubt(node));
+    if responding.count() > replicas.len() / 2 { PerReplica::new() } else { slow }
+}
+
+fn is_swamped(node: NodeId, ctx: &Context) -> bool {
+    ctx.responses.is_swamped(node, rival_distance(node, ctx), ctx.now.mono)
 }
 
 fn rival_distance(node: NodeId, ctx: &Context) -> Duration {
@@ -165,10 +183,12 @@ pub fn hand_back(
         return Ok(());
     }
     let is_ailing = replica.is_out_of_space() || replica.store.engine.is_damaged();
-    let abstains =
-        ctx.is_strong(key) && (is_ailing || !votes::may_vote(route.slot, route.placement, replica, ctx));
+    let is_strong = ctx.is_strong(key);
+    let abstains = is_strong && (is_ailing || !votes::may_vote(route.slot, route.placement, replica, ctx));
     let (replicas, demands) = (route.replicas(), all_write_demands(route, consistency)?);
-    let is_prompt = |node| ctx.is_prompt(node) && !(abstains && node == ctx.me());
+    // Another home would be just as busy, and would have to outbid this one.
+    let is_excused = |node| is_strong && ctx.is_equally_busy(node);
+    let is_prompt = |node| (ctx.is_prompt(node) || is_excused(node)) && !(abstains && node == ctx.me());
     let Some(mut short) = shortfall(&demands, |_| replicas.mask(is_prompt)) else { return Ok(()) };
     let needs_stand_in = |&node: &NodeId| !is_prompt(node) && replicas.seat_counts(node, &demands);
     let absent: PerReplica<NodeId> = replicas.nodes().iter().copied().filter(needs_stand_in).collect();
@@ -228,8 +248,8 @@ pub fn probe(node: NodeId, key: &Bytes, ctx: &mut Context) {
 mod tests {
     use super::*;
     use crate::base::id::{Generation, Zone};
-    use crate::base::time::Duration;
-    use crate::node::testing::Bench;
+    use crate::base::time::{Duration, Instant};
+    use crate::node::testing::{Bench, ME};
     use crate::ring::history::History;
     use crate::ring::layout::Layout;
     use crate::ring::placement::Placement;
@@ -255,6 +275,46 @@ mod tests {
             });
             assert_eq!(slow, expected, "{millis:?}");
         }
+    }
+
+    /// Returns a cluster of three with a strong key, and the key's other replicas. This node is its last replica.
+    fn strong_key() -> (Bench, Bytes, [NodeId; 2]) {
+        let bench = Bench::new(3);
+        let mut keys = (0..).map(|number| Bytes::from(alloc::format!("strong:{number}").as_bytes()));
+        let key = keys.find(|key| bench.placement.replicas(slot_of(key))[2] == ME).expect("there is one");
+        let others = bench.placement.replicas(slot_of(&key))[..2].try_into().expect("two replicas");
+        (bench, key, others)
+    }
+
+    /// Returns the rank of a strong key's home, and whether this node would hand a change back. The first two replicas
+    /// have just taken the given times, and this node's inputs have `waited`. All times are in milliseconds.
+    fn judge(took: [u64; 2], waited: u64) -> (usize, bool) {
+        let (mut bench, key, others) = strong_key();
+        let (writes, now) = (&mut bench.shared.responses.writes, bench.now.mono);
+        for (node, took) in others.into_iter().zip(took) {
+            (0..100).for_each(|_| writes.note(node, Instant::ZERO, Instant::ZERO));
+            writes.note(node, Instant(now.0 - Duration::from_millis(took).0), now);
+        }
+        bench.act(|replica, ctx| {
+            ctx.waited = Duration::from_millis(waited);
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+            let home = home(&route, &key, &[], ctx);
+            let rank = others.iter().position(|&node| Some(node) == home).unwrap_or(2);
+            (rank, hand_back(&route, &key, false, &Consistency::default(), replica, ctx).is_err())
+        })
+    }
+
+    #[test]
+    fn a_home_is_not_slow_if_this_nodes_own_queue_explains_the_delay() {
+        assert_eq!([25, 26].map(|waited| judge([200, 1], waited).0), [1, 0], "the home is swamped");
+        assert_eq!([100, 101].map(|waited| judge([800, 1], waited).0), [1, 0], "the home is overdue");
+        assert_eq!([100, 101].map(|waited| judge([800, 800], waited).1), [true, false]);
+    }
+
+    #[test]
+    fn a_replica_chooses_itself_only_if_the_others_are_too_slow_for_a_forwarded_change() {
+        assert_eq!([[200, 200], [800, 800]].map(|took| judge(took, 0).0), [0, 2]);
     }
 
     #[test]

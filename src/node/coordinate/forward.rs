@@ -185,6 +185,13 @@ impl Forward {
         self.hand_back(way, now)
     }
 
+    /// Returns whether this node's load explains the delay, and the write is not much slower than the recipient's
+    /// previous one, which has `taken` this long.
+    fn is_held_up_by_load(&self, taken: Duration, ctx: &Context) -> bool {
+        let elapsed = ctx.now.mono.since(self.started);
+        ctx.load_explains(elapsed) && elapsed < taken.saturating_mul(3).divided(2)
+    }
+
     /// Returns whether the write may be sent again.
     fn may_resend(&self, ctx: &Context) -> bool {
         self.own_life == ctx.identity.generation
@@ -207,6 +214,8 @@ impl Forward {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Forwards {
     open: SortedMap<OpId, Forward>,
+    /// How long each recipient took for the latest write that it has answered, including its own round trips.
+    durations: SortedMap<NodeId, Duration>,
 }
 
 impl Forwards {
@@ -277,7 +286,9 @@ impl Forwards {
         if (may_be_queued || is_needed) && ctx.responses.probed(forward.to) < Some(forward.started) {
             choose::probe(forward.to, &forward.request.key, ctx);
         }
-        let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
+        let taken = self.durations.get(&forward.to).copied().unwrap_or_default();
+        let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono)
+            || forward.is_held_up_by_load(taken, ctx);
         if forward.may_resend(ctx) && !is_queued {
             ctx.fact(Fact::ForwardedAgain);
             ctx.resend(forward.to, forward.message(op, None, ctx));
@@ -313,6 +324,7 @@ impl Forwards {
         let forward = self.open.remove(&op)?;
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
+        self.durations.insert(node, ctx.now.mono.since(forward.started));
         let has_failed = matches!(outcome, None | Some(Outcome::Rejected(_)));
         if has_failed && forward.is_optional(ctx) && ctx.now.mono < forward.deadline {
             return Some(forward.take_back(ctx.now.mono));
@@ -363,9 +375,8 @@ mod tests {
     use crate::node::request::Command;
     use crate::node::testing::Bench;
 
-    #[test]
-    fn a_forwarded_write_is_resent_only_by_the_generation_that_first_sent_it() {
-        let (mut bench, mut forwards) = (Bench::new(5), Forwards::default());
+    /// Forwards a write, and returns its operation and the message with its recipient.
+    fn begin(bench: &mut Bench, forwards: &mut Forwards) -> (OpId, (NodeId, Message)) {
         let key = bench.key(false);
         bench.act(|_, ctx| {
             let placement = ctx.placement.expect("the cluster has formed");
@@ -390,13 +401,37 @@ mod tests {
                 .expect("a replica is usable");
         });
         let sent = bench.sent();
-        let [(to, Message::ForwardUntil(forwarding, _))] = sent.as_slice() else { panic!("{sent:?}") };
-        let op = &forwarding.op;
-        bench.act(|_, ctx| forwards.hurry(*op, ctx));
-        assert_eq!(bench.sent(), sent);
+        let [(_, Message::ForwardUntil(forwarding, _))] = sent.as_slice() else { panic!("{sent:?}") };
+        (forwarding.op, sent[0].clone())
+    }
+
+    #[test]
+    fn a_forwarded_write_is_resent_only_by_the_generation_that_first_sent_it() {
+        let (mut bench, mut forwards) = (Bench::new(5), Forwards::default());
+        let (op, sent) = begin(&mut bench, &mut forwards);
+        bench.act(|_, ctx| forwards.hurry(op, ctx));
+        assert_eq!(bench.sent(), core::slice::from_ref(&sent));
         bench.shared.identity.generation = Generation::nth(2);
-        bench.act(|_, ctx| forwards.hurry(*op, ctx));
-        bench.act(|_, ctx| forwards.confirm(*op, *to, ClockReading::of(Instant::ZERO), ctx));
+        bench.act(|_, ctx| forwards.hurry(op, ctx));
+        bench.act(|_, ctx| forwards.confirm(op, sent.0, ClockReading::of(Instant::ZERO), ctx));
         assert_eq!(bench.sent(), []);
+    }
+
+    #[test]
+    fn a_busy_node_resends_a_write_only_once_it_is_much_slower_than_the_previous_one() {
+        let is_resent = |(elapsed, waited)| {
+            let (mut bench, mut forwards) = (Bench::new(5), Forwards::default());
+            let (op, (to, _)) = begin(&mut bench, &mut forwards);
+            bench.pass(Duration::from_millis(400));
+            bench.act(|_, ctx| forwards.on_forwarded(op, to, None, ctx));
+            let (op, _) = begin(&mut bench, &mut forwards);
+            bench.pass(Duration::from_millis(elapsed));
+            bench.act(|_, ctx| {
+                ctx.waited = Duration::from_millis(waited);
+                forwards.hurry(op, ctx)
+            });
+            bench.sent().iter().any(|(_, message)| matches!(message, Message::ForwardUntil(..)))
+        };
+        assert_eq!([(599, 75), (599, 74), (600, 500)].map(is_resent), [false, true, true]);
     }
 }

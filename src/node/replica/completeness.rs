@@ -29,8 +29,8 @@ use crate::storage::Position;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
-    /// Whether the node found a valid [`Note`] at startup.
-    has_note: bool,
+    /// The layout of the [`Note`] that the node found at startup, unless that note predates the present loss.
+    noted: Option<LayoutId>,
     /// The end of the log at the latest change to `received`.
     recorded: Position,
     /// The newest layout for which this node has received all its slots. A later layout may void parts of `received`.
@@ -62,10 +62,11 @@ impl Unproven {
 /// The record of a transfer's progress. In the log, it always follows a record of the floor.
 #[derive(Clone, Debug, Hash, Encode, Decode)]
 struct Note {
-    /// The data loss, if any, that caused this node to fetch the slots. A stored note about a different loss is
-    /// ignored.
+    /// The data loss, if any, that caused this node to fetch the slots. The slots in a stored note about a
+    /// different loss are ignored.
     loss: Option<Loss>,
-    /// The ID of the newest layout at the time the data was sent. A stored note about a different layout is ignored.
+    /// The ID of the newest layout at the time the data was sent. The slots in a stored note about a different layout
+    /// are ignored.
     layout: LayoutId,
     received: SlotSet,
 }
@@ -81,11 +82,14 @@ impl Completeness {
     ) -> Completeness {
         let note = store.engine.get(keyspace::SENT, disk).unwrap_or(None);
         let note = note.and_then(|bytes| keyspace::decode_value::<Note>(&bytes).ok());
-        let note = note.filter(|note| note.loss == identity.loss() && note.layout == layout);
+        // A note precedes its loss, so a crash can leave the note about a loss that the identity file never recorded.
+        let is_recent = |note: &Note| note.loss.map(Loss::rank) >= identity.loss().map(Loss::rank);
+        let note = note.filter(is_recent);
+        let is_current = |note: &Note| note.loss == identity.loss() && note.layout == layout;
         Completeness {
-            has_note: note.is_some(),
+            noted: note.as_ref().map(|note| note.layout),
             owed: None,
-            received: note.map_or_default(|note| note.received),
+            received: note.filter(is_current).map_or_default(|note| note.received),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).ok(),
             unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_else(|_| {
@@ -131,12 +135,21 @@ impl Completeness {
         }
         let (recorded, omitted): (Vec<_>, Vec<_>) =
             self.complete_slots(series, ctx).partition(|&slot| store.floor.of(slot) > 0);
-        // Only a note about this loss and this layout shows that the floor's record is current.
-        let vouched = self.vouched_slots(&store.floor, |_| self.has_note, ctx);
+        let vouched = self.vouched_slots(&store.floor, |slot| self.is_kept_since_note(slot, ctx), ctx);
         store.floor.place(recorded.into_iter().chain(vouched));
         if !omitted.is_empty() && self.doubt(&omitted, store, ctx).is_err() {
             self.unproven = Unproven::all(ctx.identity.series);
         }
+    }
+
+    /// Returns whether this node has owned `slot` ever since its note, so that the floor's record is still true of the
+    /// slot. A layout is durable before the note about it is, so a crash can leave the note about an older layout.
+    fn is_kept_since_note(&self, slot: Slot, ctx: &Context) -> bool {
+        let (Some(placement), Some(noted)) = (ctx.placement, self.noted) else { return false };
+        let mut layouts = placement.history().layouts().iter();
+        let Some(index) = layouts.position(|layout| layout.id() == noted) else { return false };
+        noted == placement.id()
+            || placement.older_sets(slot).take(index + 1).any(|set| set.contains(&ctx.me()))
     }
 
     /// Returns whether a floor at `series` has to leave out any slots.
@@ -245,8 +258,10 @@ impl Completeness {
                 && placement.has_same_replicas(before, slot)
                 && !placement.is_outdated(before.id(), slot)
         });
+        // A change that moves little or no data can end before this node hears of it, but then it skips no layout.
+        let is_next = placement.oldest().layout().id().is_next_of(before.id());
         // The node removes a slot's data only once no layout in force gives it the slot.
-        let is_kept = |slot| is_continuous && before.owns(me, slot);
+        let is_kept = |slot| (is_continuous || is_next) && before.owns(me, slot);
         let (complete, mut vouched) =
             (self.slots_under(&store.floor, ctx), self.vouched_slots(&store.floor, is_kept, ctx));
         // The floor's record must not outlive the data.
@@ -259,6 +274,8 @@ impl Completeness {
         } else {
             store.record_floor(ctx.disk);
         }
+        // The new layout has voided the previous note, and the node may stop before it has space again.
+        self.owed.take_if(|note| !vouched.is_empty() && vouch(note, store, ctx.disk));
     }
 
     /// Runs `raise`, which records `loss` in the identity file, and forgets the received slots. The floor is still true
@@ -275,8 +292,9 @@ impl Completeness {
             layout,
             received: SlotSet::default(),
         });
-        let is_noted =
-            note.as_ref().is_some_and(|note| vouch(note, store, disk) && store.engine.sync_now(disk).is_ok());
+        let is_noted = note
+            .as_ref()
+            .is_some_and(|note| vouch(note, store, disk) && store.engine.sync_with_reserve(disk).is_ok());
         if let Some(poisoned) = store.engine.poisoned() {
             // The node is about to halt, and notices the loss again after its restart.
             return Err(poisoned.why);
@@ -306,11 +324,18 @@ impl Completeness {
     }
 }
 
-/// Logs the floor and then the `note`. Returns whether the log has taken both.
+/// Logs the floor and then the `note`, even if the engine is rejecting writes. On a full disk, each call takes a few
+/// kilobytes of the reserve. Returns false if the floor's data may not be safe yet.
 fn vouch(note: &Note, store: &mut Store, disk: &mut dyn Disk) -> bool {
-    store.engine.pin_ingestions(disk)
-        && store.record_floor(disk)
-        && store.write(keyspace::SENT, note, disk).is_ok()
+    if !store.engine.pin_ingestions(disk) {
+        return false;
+    }
+    let [mut floor, mut sent] = [Vec::new(), Vec::new()];
+    keyspace::encode_value(&store.floor, &mut floor);
+    keyspace::encode_value(note, &mut sent);
+    store.engine.add_to_frame(keyspace::FLOOR, Some(&floor));
+    store.engine.add_to_frame(keyspace::SENT, Some(&sent));
+    true
 }
 
 fn owned_slots(ctx: &Context) -> impl Iterator<Item = Slot> {
@@ -395,14 +420,18 @@ mod tests {
 
     #[test]
     fn an_incomplete_slot_keeps_its_floor_through_a_restart_only_if_the_record_is_current() {
-        for (loss, has_new_layout, expected) in [(4, false, 2), (9, false, 0), (4, true, 0)] {
+        for (loss, has_new_layout, expected) in [(4, false, 2), (3, false, 2), (9, false, 0), (4, true, 0)] {
             let mut bench = Bench::new(3);
             bench.shared.identity.memory = Memory::Less { since: Generation::nth(4) };
             bench.replica.store.floor = Floor::new(2, [Slot(7)].into_iter());
             let before = bench.placement.clone();
             bench.act(|replica, ctx| Completeness::default().relocate(&before, &mut replica.store, ctx));
             bench.shared.identity.memory = Memory::Less { since: Generation::nth(loss) };
-            let layout = if has_new_layout { before.id().next() } else { before.id() };
+            if has_new_layout {
+                let next = before.layout().next(3, before.layout().members().to_vec(), Vec::new());
+                bench.placement = Placement::of(&next.expect("the layout is valid"));
+            }
+            let layout = bench.placement.id();
             bench.act(|replica, ctx| {
                 let store = &mut replica.store;
                 store.floor = Floor::load(&mut store.engine, ctx.disk);
@@ -410,6 +439,39 @@ mod tests {
                 assert_eq!(store.floor.of(Slot(7)), expected);
             });
         }
+    }
+
+    /// The node may have removed the data of the other slots without recording that its floor has shrunk.
+    #[test]
+    fn a_note_about_an_older_layout_keeps_the_floor_only_for_the_slots_of_that_layout() {
+        let mut bench = Bench::new(4);
+        bench.shared.identity.memory = Memory::Less { since: Generation::nth(4) };
+        let (before, me) = (bench.placement.clone(), bench.shared.identity.node);
+        let next = before.layout().next(4, before.layout().members().to_vec(), Vec::new());
+        let history = before.history().followed_by(next.expect("the layout is valid"));
+        let history = history.expect("two layouts can be in force");
+        bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
+        let slots = || (0..SLOTS).map(Slot);
+        bench.replica.store.floor = Floor::new(2, slots());
+        let mut complete = Completeness { noted: Some(before.id()), ..Completeness::default() };
+        bench.act(|replica, ctx| complete.restore_floor(&mut replica.store, ctx));
+        assert!(slots().all(|slot| (bench.replica.store.floor.of(slot) > 0) == before.owns(me, slot)));
+    }
+
+    #[test]
+    fn a_note_that_the_engine_has_rejected_is_logged_later() {
+        let (mut bench, mut complete) = (Bench::new(3), Completeness::default());
+        bench.replica.store.floor = Floor::new(2, [Slot(7)].into_iter());
+        let value = alloc::vec![0; 1 << 20];
+        while bench.replica.store.engine.put(b"\x02data", Some(&value), &mut bench.disk).is_ok() {}
+        let layout = bench.placement.id();
+        bench.act(|replica, ctx| {
+            let store = &mut replica.store;
+            complete.record(store, ctx);
+            assert_eq!(Completeness::open(ctx.identity, layout, store, ctx.disk).noted, None);
+            complete.settle(store, ctx.disk);
+            assert_eq!(Completeness::open(ctx.identity, layout, store, ctx.disk).noted, Some(layout));
+        });
     }
 
     #[test]

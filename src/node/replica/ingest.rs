@@ -3,7 +3,8 @@
 //! A collected key is invisible, and absent from the Merkle trees, until its batch is durable. If the key is written in
 //! the meantime, the write hides the collected copy. A batch may also be dropped at any time. Both are harmless,
 //! because only the copy pass of a [transfer](crate::node::repair::transfer) ingests keys, and the comparison that
-//! follows fetches whatever is still missing.
+//! follows fetches whatever is still missing. That comparison waits for all batches, so a slot can be complete before
+//! its batch only if every source has been declared lost, which forfeits their writes anyway.
 
 use alloc::vec::Vec;
 

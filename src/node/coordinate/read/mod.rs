@@ -298,7 +298,8 @@ impl Reads {
             let inquiry = Inquiry::of_read(read.consistency.r, &read.zone);
             ask_keepers(&mut read.tally, op, &read.key, inquiry, placement, ctx);
         }
-        if read.consistency.sloppy {
+        // The replies may be in this node's own queue. Those of stand-ins would only line up behind them.
+        if read.consistency.sloppy && ctx.now.mono.since(read.started) >= ctx.waited.saturating_mul(2) {
             ctx.out.facts.extend((!absent.is_empty()).then_some(Fact::PassedOver));
             ask_stand_ins(read, op, ctx);
         }

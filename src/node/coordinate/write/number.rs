@@ -555,13 +555,14 @@ fn would_revive<V: Value>(command: &Command, seen: &Clock, held: &SiblingsOf<V>,
 
 /// Rejects a context whose floor would cover writes that this node has yet to make. `held` is the key's clock.
 fn check_floor(seen: &Clock, held: &Clock, numbering: &Numbering, ctx: &Context) -> Result<(), Rejection> {
-    if !numbering.is_current() || seen.floor() <= ctx.identity.series.max(held.floor()) {
+    if seen.floor() <= ctx.identity.series.max(held.floor()) {
         return Ok(());
     }
     // No sweep passes a member by, so the floor comes from an earlier cluster with this name. A node that is cut off
     // cannot conclude this: it may have been removed without knowing it, and another node would accept the context.
+    // Nor can a node that has yet to confirm its series, because its disk may be an old copy.
     let is_in_touch = ctx.placement.is_some_and(|placement| ctx.view.is_in_touch(placement.layout()));
-    Err(if is_in_touch { Rejection::Context } else { Rejection::Unseen })
+    Err(if is_in_touch && numbering.is_current() { Rejection::Context } else { Rejection::Unseen })
 }
 
 /// Returns whether the key's clock, `held`, has room for a context. A context can be forged, and the replicas' clocks
@@ -710,7 +711,8 @@ mod tests {
         Bench::new(3).act(|_, ctx| {
             let [present, future] = [0, 1].map(|ahead| Clock::of_floor(ctx.identity.series + ahead));
             let mut numbering = Numbering::new(ctx.identity, 0);
-            assert_eq!(check_floor(&future, &Clock::EMPTY, &numbering, ctx), Ok(()), "the series may be old");
+            let unconfirmed = check_floor(&future, &Clock::EMPTY, &numbering, ctx);
+            assert_eq!(unconfirmed, Err(Rejection::Unseen), "the series may be old");
             numbering.look_around(ctx);
             assert_eq!(check_floor(&future, &Clock::EMPTY, &numbering, ctx), Err(Rejection::Context));
             assert_eq!(check_floor(&present, &Clock::EMPTY, &numbering, ctx), Ok(()));

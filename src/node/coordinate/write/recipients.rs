@@ -154,10 +154,21 @@ pub fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     // Record every replica that has not responded, even if it needs no stand-in, so that later requests skip it.
     let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
     for (target, absence) in vacant {
-        if !write.tally.expects_enough() && (absence != Absence::Late || ctx.responses.spend()) {
+        if !write.tally.expects_enough()
+            && (absence != Absence::Late || !is_merely_busy(target, write, ctx) && ctx.responses.spend())
+        {
             stand_in_for(target, op, write, ctx);
         }
     }
+}
+
+/// Returns whether the late replica `node` is held up by load, and the write still has time to wait for it. Even one
+/// hint makes that replica query the others before every edit, which can keep a busy cluster overloaded.
+fn is_merely_busy(node: NodeId, write: &WriteOp, ctx: &Context) -> bool {
+    let (elapsed, limit) =
+        (ctx.now.mono.since(write.started), write.deadline.since(write.started).divided(2));
+    let queue = ctx.responses.queues.congestion(node, ctx.now.mono);
+    elapsed < limit && (ctx.load_explains(elapsed) || queue.is_some_and(|took| took < limit))
 }
 
 /// Chooses another stand-in for `target` and sends it the hint, unless `target` has acknowledged the write, already has

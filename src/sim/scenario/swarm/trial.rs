@@ -87,6 +87,11 @@ fn is_extreme(draft: &Draft) -> bool {
     percent(&mut draft.stream("trial", "extreme", 0), 12)
 }
 
+/// Returns whether the seed's trial is a [`loads::busy_hiccup`]. Its share is small, because it takes seconds to run.
+fn is_busy(draft: &Draft) -> bool {
+    percent(&mut draft.stream("trial", "busy", 0), 5)
+}
+
 /// Returns whether the seed's trial is one of the [pairs].
 pub fn is_pair(draft: &Draft) -> bool {
     percent(&mut draft.stream("trial", "pair", 0), 15)
@@ -121,6 +126,8 @@ pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
         &EXTREMES
     } else if is_pair(draft) {
         &PAIRS
+    } else if is_busy(draft) && !has_casualty {
+        &[loads::busy_hiccup]
     } else {
         &TRIALS
     };

@@ -57,6 +57,27 @@ pub fn burst(draws: &mut Stream) -> TrialSetup {
     }
 }
 
+/// A hiccup leaves a backlog in a cluster that is about three quarters busy. The remedies for slow nodes must not make
+/// requests so expensive that the backlog never ends.
+pub fn busy_hiccup(draws: &mut Stream) -> TrialSetup {
+    // Each mix comes with the number of steps that all nodes together spend on one action.
+    let (mix, steps) = pick(draws, &[("getset", 9), ("lease", 10), ("own", 10), ("put", 8)]);
+    let (nodes, busy, millis) = (3 + draws.below(3), 700 + draws.below(100), log(draws, 1_000, 2_000));
+    let (kind, victim) =
+        if percent(draws, 60) { ("clog", "") } else { (pick(draws, &["pause", "crash"]), ", node = 'n2'") };
+    TrialSetup {
+        nodes,
+        seconds: 50,
+        settings: "cluster.step = '1ms'\nexpect.served = { from = '46s' }".into(),
+        clients: vec![format!(
+            "count = 1000\nkeys = 300\nrate = {}\nmix = {{ {mix} = 1 }}\n{}",
+            nodes * busy / steps,
+            sized(16)
+        )],
+        faults: format!("{kind} = {{ at = '6s', for = '{millis}ms'{victim} }}"),
+    }
+}
+
 /// A lost frame is soon resent, even if no other request reveals the loss.
 pub fn lost_frames(draws: &mut Stream) -> TrialSetup {
     let (loss, w, bytes) = (1 + draws.below(2), pick(draws, &["all", "quorum"]), log(draws, 4_000, 10_000));
