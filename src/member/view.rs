@@ -26,6 +26,8 @@ use crate::member::roster::{Peer, PeerIndex, Roster};
 use crate::member::rumour::{Rumours, doublings};
 use crate::ring::layout::{Layout, LayoutId};
 
+/// The largest cluster size at which every message describes the whole cluster.
+const SMALL: usize = 24;
 /// The largest cluster whose members a newcomer requests in one go. Beyond that, many newcomers would cause a burst.
 const CATCH_UP_MAX: usize = 256;
 /// The bit length of the largest cluster size at which heartbeats arrive in one hop. In larger clusters, the failure
@@ -234,6 +236,12 @@ impl ClusterView {
     /// Returns whether any heartbeat of `node` has arrived. A member that is merely remembered has none.
     pub fn has_heard(&self, node: NodeId) -> bool {
         self.heartbeat(node) > 0
+    }
+
+    /// Returns whether no heartbeat of the peer `node` has arrived, although every gossip message would carry it. In a
+    /// large cluster, a healthy node's heartbeat can take long to arrive.
+    pub fn is_only_remembered(&self, node: NodeId) -> bool {
+        self.members.len() <= SMALL && !self.has_heard(node)
     }
 
     /// Returns the latest heartbeat of the peer `node`, or zero if none has arrived.

@@ -212,9 +212,11 @@ impl<'a> Context<'a> {
         self.view.keepers().senders_to(target).any(may_deliver)
     }
 
-    /// Returns whether `node` has restarted but has [not answered](Responses::is_unreached) since.
+    /// Returns whether `node` has restarted but has [not answered](Responses::is_unreached) since, or this node merely
+    /// remembers it from before its own restart.
     pub fn is_unreached(&self, node: NodeId) -> bool {
         self.responses.is_unreached(node, self.view.generation(node))
+            || node != self.me() && self.view.is_only_remembered(node)
     }
 
     /// Pings the unreached nodes. Waiting for a request would leave the nodes in disagreement about each key's home.

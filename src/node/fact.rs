@@ -269,6 +269,11 @@ facts! {
     /// A replica's fingerprint did not match the full copy already received, so the coordinator requested that
     /// replica's full copy as well.
     FingerprintDiffered = "fingerprint_differed",
+    /// A replica's fingerprint did not match a read's full copy of a large key, but it matched another copy that the
+    /// coordinator already had.
+    FingerprintRecognised = "fingerprint_recognised",
+    /// A read did not repair a replica's copy of a large key, because another read had just sent the same data.
+    RepairWithheld = "repair_withheld",
     /// Read repair updated the coordinator's own copy.
     OwnCopyRepaired = "own_copy_repaired",
     /// A read failed because the responding replicas were missing writes that the client had seen.

@@ -3,7 +3,7 @@
 //! nothing has been added to the hint in the meantime.
 
 mod delivered;
-mod ramp;
+mod flow;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -22,7 +22,7 @@ use crate::node::context::Context;
 use crate::node::errand::Errand;
 use crate::node::fact::Fact;
 use crate::node::hints::delivered::Delivered;
-use crate::node::hints::ramp::Ramp;
+use crate::node::hints::flow::Flow;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::hint_store::{self, Saved};
@@ -30,15 +30,13 @@ use crate::node::replica::names::READ_MAX;
 use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, keyspace, note_error};
 use crate::quorum::write::Ack;
-use crate::repair::allowance::Allowance;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, ReadError, Suspect};
 
-/// A slow hand-off gets up to one request timeout for this many bytes, and at most `TIMEOUTS_MAX` of them.
-const BYTES_PER_TIMEOUT: usize = 1 << 10;
-const TIMEOUTS_MAX: usize = 16;
+/// A busy node may send one hint for this many requests that it serves.
+const NEGLIGIBLE: usize = 16;
 
 /// The hints stored on this node's disk, along with the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
@@ -48,10 +46,9 @@ pub struct Hints {
     is_partial: bool,
     handoffs: SortedMap<OpId, Handoff>,
     delivered: Delivered,
-    allowances: SortedMap<NodeId, Allowance>,
-    ramps: SortedMap<NodeId, Ramp>,
-    /// How long the latest hand-off to each target took, or how long it was given before it timed out.
-    durations: SortedMap<NodeId, Duration>,
+    flows: SortedMap<NodeId, Flow>,
+    /// The summed [effort](effort_of) of the hints that have been in flight in this round.
+    effort: usize,
     /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
     swept: Option<(u32, u64)>,
 }
@@ -82,9 +79,8 @@ impl Hints {
             is_partial: affects_hints(&store.engine.suspects(disk)),
             handoffs: SortedMap::new(),
             delivered: Delivered::default(),
-            allowances: SortedMap::new(),
-            ramps: SortedMap::new(),
-            durations: SortedMap::new(),
+            flows: SortedMap::new(),
+            effort: 0,
             swept: None,
         })
     }
@@ -337,12 +333,13 @@ impl Hints {
             }
         }
         self.delivered.round(ctx);
-        self.allowances.retain(|&target, _| self.index.kept_for(target) > 0);
-        self.ramps.retain(|&target, _| self.index.kept_for(target) > 0);
-        self.durations.retain(|&target, _| self.index.kept_for(target) > 0);
-        let clients_suffer = ctx.clients.suffer();
+        self.flows.retain(|&target, _| self.index.kept_for(target) > 0);
+        let open = self.handoffs.values().map(|handoff| effort_of(handoff.bytes)).sum();
+        let (effort, negligible) = (core::mem::replace(&mut self.effort, open), negligible(ctx));
+        let clients_suffer = ctx.clients.suffer() && effort >= negligible;
         ctx.out.facts.extend((clients_suffer && self.index.is_moving()).then_some(Fact::HandoffSlowed));
-        ctx.clients.is_handoff_slowest = self.index.is_moving() && self.index.is_slowest();
+        ctx.clients.is_handoff_slowest =
+            self.index.is_moving() && (self.index.is_slowest() || effort / 2 < negligible);
         self.index.adapt(clients_suffer, ctx.config.limits.hints_in_flight);
         let Some(placement) = ctx.placement else { return };
         for target in self.index.targets() {
@@ -374,14 +371,12 @@ impl Hints {
         // Even while a target is down, its hints can be delivered if their keys have moved to other replicas.
         let (kept, skips_max) = (self.index.kept_for(target), ctx.config.limits.hints_skipped);
         let mut skips = kept.min(skips_max);
-        let allowance = self.allowances.get(&target).copied().unwrap_or_default();
+        let flow = self.flows.get(&target).copied().unwrap_or_default();
         let mut in_flight: usize =
             self.handoffs.values().filter(|it| it.target == target).map(|it| it.bytes).sum();
-        let ramp = self.ramps.get(&target).copied().unwrap_or_default();
         let sharers = self.index.sharers(|node| node == target || ctx.usable(node));
         while skips > 0
-            && ramp.admits(self.index.in_flight_to(target))
-            && allowance.admits(in_flight, ctx.config.limits.in_flight_bytes)
+            && flow.admits(self.index.in_flight_to(target), in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target, sharers)
         {
             let Some(mut to) = heirs(target, &key, placement, ctx) else {
@@ -411,7 +406,8 @@ impl Hints {
                 to.extend(lasting_replica(slot_of(&key), placement, ctx));
             }
             let (sent, bytes) = (ctx.now.mono, key.len() + siblings.value_bytes());
-            let deadline = sent + self.patience(target, bytes, ctx);
+            let is_congested = ctx.responses.queues.congestion(target, sent).is_some();
+            let deadline = sent + flow.patience(bytes, is_congested, ctx.config.consistency.timeout);
             let op = ctx.begin_op(deadline);
             let is_withheld = replica.withholds(&key, &siblings);
             for &node in &to {
@@ -422,19 +418,9 @@ impl Hints {
                 }
             }
             in_flight += bytes;
+            self.effort = self.effort.saturating_add(effort_of(bytes));
             self.handoffs.insert(op, Handoff { sent, deadline, target, to, key, version, siblings, bytes });
         }
-    }
-
-    /// Returns the timeout for a hand-off of `bytes`. If a link needed more than the request timeout for one value, a
-    /// fixed timeout would fill the link with copies for ever. A small hint is far more likely to be lost than slow,
-    /// unless a queue is long.
-    fn patience(&self, target: NodeId, bytes: usize, ctx: &Context) -> Duration {
-        let (timeout, latest) = (ctx.config.consistency.timeout, self.durations.get(&target).copied());
-        let is_congested = ctx.responses.queues.congestion(target, ctx.now.mono).is_some();
-        let timeouts = if is_congested { TIMEOUTS_MAX } else { bytes.div_ceil(BYTES_PER_TIMEOUT) };
-        let longest = timeout.saturating_mul(timeouts.clamp(1, TIMEOUTS_MAX) as u64);
-        latest.unwrap_or_default().saturating_mul(2).clamp(timeout, longest)
     }
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
@@ -472,16 +458,13 @@ impl Hints {
             return;
         };
         ctx.end_op(op, deadline);
+        let flow = self.flows.entry(target).or_default();
         if ack.is_none() {
             ctx.fact(Fact::HandoffRefused);
-            // A full disk would otherwise receive a whole window of hints in every round.
-            self.allowances.remove(&target);
+            flow.note_refusal();
             return self.index.failed(target, &key, version);
         }
-        let took = ctx.now.mono.since(sent);
-        self.durations.insert(target, took);
-        self.ramps.entry(target).or_default().note_answer(took, ctx.config.consistency.timeout, ctx.now.mono);
-        self.allowances.entry(target).or_default().note(bytes, took, ctx.config.consistency.timeout);
+        flow.note_answer(bytes, sent, ctx.config.consistency.timeout, ctx.now.mono);
         // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
         if is_complete && self.index.is_needed(target, &key) {
@@ -504,9 +487,7 @@ impl Hints {
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         if let Some(Handoff { sent, target, key, version, .. }) = self.handoffs.remove(&op) {
             ctx.fact(Fact::HandoffExpired);
-            self.allowances.remove(&target);
-            self.durations.insert(target, ctx.now.mono.since(sent));
-            self.ramps.entry(target).or_default().note_timeout(sent);
+            self.flows.entry(target).or_default().note_timeout(sent, ctx.now.mono);
             self.index.failed(target, &key, version);
         }
     }
@@ -604,6 +585,18 @@ fn lasting_replica(slot: Slot, placement: &Placement, ctx: &mut Context) -> Opti
     let eligible: PerReplica<NodeId> =
         placement.replicas(slot).iter().copied().filter(|&node| lasts(node) && accepts(node)).collect();
     ctx.rng.pick(&eligible).copied()
+}
+
+/// Returns the effort per round below which a hand-off does not give way to clients. On a busy node, a slower hand-off
+/// would not help them, and their requests cost more for as long as hints remain. On any other node, the bottleneck may
+/// be the target or its link, where even a few hints delay requests.
+fn negligible(ctx: &Context) -> usize {
+    if ctx.view.own_standing().load.is_high() { ctx.clients.requests() / NEGLIGIBLE } else { 0 }
+}
+
+/// Returns the number of requests that cost about as much as a hint of `bytes`.
+fn effort_of(bytes: usize) -> usize {
+    bytes.div_ceil(1 << 10)
 }
 
 fn affects_hints(damage: &[Suspect]) -> bool {

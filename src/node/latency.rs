@@ -204,6 +204,11 @@ impl Foreground {
         self.served[1] = self.served[1].saturating_add(1);
     }
 
+    /// Returns the number of requests that this node has coordinated or received as a replica in this round.
+    pub fn requests(&self) -> usize {
+        self.served[1].saturating_add(self.recent) as usize
+    }
+
     /// Returns whether this node is working on requests, either as a coordinator or as a replica.
     pub fn is_active(&self) -> bool {
         self.served.iter().fold(self.previous + self.recent, |sum, &count| sum.saturating_add(count))

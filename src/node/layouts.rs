@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Instant;
-use crate::disk::DiskError;
+use crate::disk::{Disk, DiskError};
 use crate::member::gossip::{Standing, TransferProgress};
 use crate::node::cluster::decide::Messages;
 use crate::node::cluster::decision::{Decision, DecisionStep};
@@ -16,6 +16,7 @@ use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::replica::surplus::Surplus;
+use crate::node::replica::{Replica, promises};
 use crate::node::timer::Timer;
 use crate::quorum::ballot::Ask;
 use crate::ring::history::History;
@@ -56,11 +57,8 @@ pub fn adopt(
         env.out.facts.push(if is_certain { Fact::OldCopyNoticed } else { Fact::ReceiptUnreadable });
         life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
     }
-    if may_go_back(history, shared, cluster) {
-        if !reset_sweep(before.is_some(), at, env) {
-            return Ok(());
-        }
-        life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
+    if !prepare_for_older_layouts(history, newest, shared, cluster, at, env)? {
+        return Ok(());
     }
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
@@ -124,6 +122,40 @@ fn predates_data(history: &History, cluster: &Cluster, at: &Mechanisms) -> bool 
     cluster.placement().is_none() && at.replica.completeness.whole().is_some_and(is_later)
 }
 
+/// Discards what this node has learned under layouts that `history` leaves out. `series` is the newest known series.
+/// Returns false if the disk is full or hangs.
+///
+/// A node that may be given back slots that it has removed has to rebuild its data. If a forced layout has declared it
+/// lost, it does so only once it is readmitted: no member would answer it before, and an abort needs it to be ready.
+fn prepare_for_older_layouts(
+    history: &History,
+    series: u32,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> Result<bool, DiskError> {
+    let (me, own) = (shared.identity.node, cluster.placement().map(Placement::history));
+    let goes_back = may_go_back(history, shared, cluster);
+    // Even a node that is not a member follows the sweeps, and would extend its floor to the slots that it gains later.
+    let is_left_out = own.is_some_and(|own| history.is_forced_since(own))
+        && (history.newest().is_lost(me) || !history.nodes().contains(&me));
+    if (goes_back || is_left_out) && !reset_sweep(own.is_some(), at, env) {
+        return Ok(false);
+    }
+    let Replica { completeness, store, .. } = &mut at.replica;
+    if let Some(own) = own.filter(|_| goes_back && history.disowns(me)) {
+        return Ok(completeness.note_retired(own.layouts()[0].id(), store, env.disk).is_ok());
+    }
+    let is_readmitted = own.is_some_and(|own| own.disowns(me) && history.id().is_newer_than(own.id()))
+        && !history.newest().is_lost(me);
+    let has_gone_back = || completeness.whole().is_some_and(|whole| history.skips(whole.version));
+    if goes_back || is_readmitted && has_gone_back() && shared.identity.loss().is_none() {
+        life::begin_after_loss(shared.identity.generation, series, shared, cluster, at, env)?;
+    }
+    Ok(true)
+}
+
 /// Returns whether `history` may contain a layout that this node has retired, and with it slots that it has removed:
 /// either it has lost its layout file, or a forced layout builds on an older one.
 fn may_go_back(history: &History, shared: &Shared, cluster: &Cluster) -> bool {
@@ -132,14 +164,17 @@ fn may_go_back(history: &History, shared: &Shared, cluster: &Cluster) -> bool {
         return shared.identity.loss().is_none() && history.nodes().into_iter().any(|node| node != me);
     };
     own.id().founding == history.id().founding
-        && !history.newest().is_lost(me)
         && own.merged(history).is_some_and(|merged| merged.versions().1 < own.versions().1)
 }
 
 /// Starts the sweep over. After a forced layout, the floor goes too, because its sweeps may have left out the other
 /// survivors. Returns false if the disk is full or hangs.
 fn reset_sweep(is_forced: bool, at: &mut Mechanisms, env: &mut Env) -> bool {
-    if !env.disk.responds() || is_forced && at.replica.store.discard_floor(env.disk).is_err() {
+    let store = &mut at.replica.store;
+    let mut discard = |disk: &mut dyn Disk| {
+        promises::forget_swept_series(store, disk).and_then(|()| store.discard_floor(disk))
+    };
+    if !env.disk.responds() || is_forced && discard(env.disk).is_err() {
         return false;
     }
     at.repair.sweep.reset(at.replica.store.floor_series(), env.now.mono);
@@ -208,7 +243,7 @@ fn has_missed_transfer(
 ) -> bool {
     let (me, oldest) = (shared.identity.node, history.versions().1);
     let has_retired = !before.is_of_other_cluster(history.id()) && oldest > before.history().versions().1;
-    if !has_retired || shared.identity.loss().is_some() || history.newest().is_lost(me) {
+    if !has_retired || shared.identity.loss().is_some() {
         return false;
     }
     let Some(after) = env.placement_during(history, Some(before)) else { return false };

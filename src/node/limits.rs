@@ -102,7 +102,8 @@ chosen_limits! {
     repairs_waiting: usize = 4_096, 128 to 1 << 20;
     /// Removed entries that a scan of the index of expiry times or deleted keys skips per step.
     removed_skipped: usize = 16_384, 64 to 1 << 20;
-    /// Bytes of data from which concurrent edits of a key share writes, once 64 times as much is in flight.
+    /// Bytes of data from which concurrent edits of a key share writes, once 64 times as much is in flight. Concurrent
+    /// reads of such a key share copies and repairs.
     grouped_bytes: usize = 4_096, 0 to u32::MAX;
     /// Writes and queries for one such key that may be in flight regardless of its size.
     edits_in_flight: usize = 4, 1 to 1 << 20;

@@ -144,6 +144,14 @@ impl<'a> Look<'a> {
             || view.usable(node) && view.has_heard(node) && !self.cluster.links.is_broken(node)
     }
 
+    /// Returns whether the cluster has other members, but this node has heard of none of them since it started.
+    pub fn knows_no_peer(self) -> bool {
+        let (me, view) = (self.shared.identity.node, self.cluster.view());
+        let members = self.placement().into_iter().flat_map(|placement| placement.layout().nodes());
+        let mut others = members.filter(|&node| node != me).peekable();
+        others.peek().is_some() && !others.any(|node| view.has_heard(node))
+    }
+
     /// Returns whether a peer is waiting for the outcome of a write forwarded to this node.
     pub fn owes_outcomes(self) -> bool {
         self.shared.arrivals.has_open()

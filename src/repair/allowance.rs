@@ -7,7 +7,7 @@ use crate::base::limits::BATCH_BYTES;
 use crate::base::time::Duration;
 
 /// Data counts as prompt if its queueing delay is at most the request timeout divided by this number.
-const PROMPT: u64 = 8;
+pub const PROMPT: u64 = 8;
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub struct Allowance {

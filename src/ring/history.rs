@@ -99,6 +99,11 @@ impl History {
         newest - oldest >= ERA
     }
 
+    /// Returns whether a layout has been forced since the same cluster's history was `earlier`.
+    pub fn is_forced_since(&self, earlier: &History) -> bool {
+        self.id().founding == earlier.id().founding && self.id().version / ERA > earlier.id().version / ERA
+    }
+
     /// Returns how many more layouts the members can agree on before older ones must be retired.
     pub fn room(&self) -> usize {
         LIVE_MAX.saturating_sub(self.0.len())
@@ -129,7 +134,7 @@ impl History {
     }
 
     /// Returns whether a forced layout has skipped `version`.
-    fn skips(&self, version: u32) -> bool {
+    pub fn skips(&self, version: u32) -> bool {
         let (newest, oldest) = self.versions();
         (oldest..newest).contains(&version) && self.0.iter().all(|layout| layout.version != version)
     }

@@ -5,9 +5,11 @@ use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode, signal, wait};
+use crate::kit::{
+    Client, Node, Scratch, Value, configure, eventually, free_ports, held, kvnode, signal, wait,
+};
 
 fn three(scratch: &Scratch) -> [Node; 3] {
     let ports = free_ports(6);
@@ -57,6 +59,29 @@ fn a_three_node_cluster_survives_a_kill_and_repairs_the_restarted_node() {
     let mut client = nodes[2].connect();
     assert_eq!(held(&mut client, "during"), [Value::from("2")]);
     assert!(nodes[2].info("fact_recovered") > 0);
+}
+
+/// Without news, the node would forward writes to members that are down.
+#[test]
+fn a_restarted_node_keeps_its_clients_waiting_until_it_hears_of_a_peer() {
+    let scratch = Scratch::new();
+    let mut nodes = three(&scratch);
+    nodes.iter_mut().for_each(Node::start);
+    assert_eq!(nodes[0].connect().insist(&["SET", "key", "1"]), Value::from("OK"));
+    let first_reply = |node: &mut Node| {
+        let began = Instant::now();
+        node.start();
+        assert_eq!(node.connect().call(&["PING"]), Value::from("PONG"));
+        began.elapsed()
+    };
+
+    nodes[0].kill();
+    configure(&nodes[0], "'100ms'\nsuspect_after = '1s'", "'60s'\nsuspect_after = '600s'");
+    assert!(first_reply(&mut nodes[0]) < Duration::from_secs(30), "a peer's reply should end the wait");
+
+    nodes.iter_mut().for_each(Node::kill);
+    configure(&nodes[0], "'60s'", "'2s'");
+    assert!(first_reply(&mut nodes[0]) >= Duration::from_secs(1), "the node should wait for half a round");
 }
 
 /// All processes are killed simultaneously under load, and no acknowledged write is lost. (The kernel's page cache

@@ -100,18 +100,21 @@ impl Siblings {
         }
     }
 
-    /// Drops each record whose totals have all been superseded by later deletes.
+    /// Drops each record whose totals have all been superseded by later deletes, or are also in a later record.
+    /// Concurrent deletes record the same totals, and all the copies together could fill the key.
     pub(in crate::causal) fn drop_superseded_records(&mut self) {
+        // The copy from the latest series must remain, because no replica sweeps that one before the others.
+        let rank = |part: &TypedPart, total: &Cleared| (total.upto, part.dot.series(), part.dot);
         let mut latest = SortedMap::new();
         for part in self.parts() {
             for total in part.totals() {
-                let upto = latest.entry((part.field.clone(), total.actor)).or_insert(total.upto);
-                *upto = total.upto.max(*upto);
+                let best = latest.entry((part.field.clone(), total.actor)).or_insert(rank(part, total));
+                *best = rank(part, total).max(*best);
             }
         }
         self.extract(|part| {
             let is_superseded =
-                |total: &Cleared| latest.get(&(part.field.clone(), total.actor)) > Some(&total.upto);
+                |total: &Cleared| latest.get(&(part.field.clone(), total.actor)) > Some(&rank(part, total));
             part.is_record() && part.totals().iter().all(is_superseded)
         });
     }
@@ -161,6 +164,24 @@ mod tests {
         let mut all = Replica::default();
         replicas.iter().for_each(|replica| all.merge(replica));
         replicas.iter_mut().for_each(|replica| replica.merge(&all));
+    }
+
+    #[test]
+    fn the_next_write_keeps_only_the_latest_record_of_concurrent_deletes() {
+        let write = |node, series| {
+            let actor = Actor { node: NodeId(node), epoch: 0 };
+            Write { actor, above: last_before(series), stamp: WallTime(1), id: None }
+        };
+        let (mut counted, mut merged) = <(Siblings, Siblings)>::default();
+        counted.edit(write(1, 1), &[edit(0, Update::Count(5))]).expect("a counter");
+        for (node, series) in [(1, 1), (2, 2), (3, 1)] {
+            let mut copy = counted.clone();
+            copy.put(write(node, series), None, None);
+            merged.merge(&copy);
+        }
+        merged.edit(write(1, 1), &[edit(1, Update::Count(1))]).expect("a counter");
+        let records = merged.parts().iter().filter(|part| part.is_record());
+        assert_eq!(records.map(|part| part.dot.actor.node).collect::<Vec<_>>(), [NodeId(2)]);
     }
 
     proptest! {

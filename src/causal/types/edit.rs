@@ -231,7 +231,7 @@ impl Siblings {
     }
 
     /// Rejects an edit that does not match the type of the key or field.
-    fn admit(&self, edit: &Edit) -> Result<(), EditError> {
+    pub fn admit(&self, edit: &Edit) -> Result<(), EditError> {
         let kind = match edit.update {
             Update::Expire(_) => return Ok(()),
             _ => edit.update.kind(),

@@ -7,11 +7,9 @@ use crate::base::rng::Stream;
 use crate::member::gossip::{Accusation, Gossip, GossipLimits, WANTED_MAX};
 use crate::member::neighbours::WATCHED;
 use crate::member::roster::{Peer, PeerIndex};
-use crate::member::view::{Audience, ClusterView, lifeless};
+use crate::member::view::{Audience, ClusterView, SMALL, lifeless};
 use crate::ring::layout::LayoutId;
 
-/// The largest cluster size at which every message describes the whole cluster.
-const SMALL: usize = 24;
 /// The number of randomly chosen members in each message when the cluster is too large to describe in full.
 const SAMPLE: usize = 8;
 /// The average number of nodes that contact a silent member per round.

@@ -26,6 +26,8 @@ pub enum Holdup {
     Hints(Vec<NodeId>),
     /// The node's data does not match its slots.
     Incomplete,
+    /// The node may lack some keys, so only the next sweep can extend its floor to all its slots.
+    NextSweep,
     /// The comparison with these replicas has not ended.
     Differences(Vec<NodeId>),
     Disk,
@@ -43,6 +45,9 @@ impl fmt::Display for Holdup {
             Holdup::Incomplete => {
                 f.write_str("it is still fetching, hashing or removing the data of some slots")
             }
+            Holdup::NextSweep => f.write_str(
+                "it has to check the data that it has fetched in one more sweep, which starts after `sweep_every`",
+            ),
             Holdup::Differences(nodes) => {
                 write!(f, "it has not been able to confirm that its data matches that of {}", names(nodes))
             }
@@ -82,7 +87,8 @@ impl Look<'_> {
             0 if !targets.is_empty() => Holdup::Hints(targets),
             1 if !is_whole(placement, replica, identity) => Holdup::Incomplete,
             1 if !left.is_empty() => Holdup::Differences(left),
-            2 if identity.loss().is_some() || replica.completeness.is_in_doubt(series) => Holdup::Incomplete,
+            2 if identity.loss().is_some() => Holdup::Incomplete,
+            2 if replica.completeness.is_in_doubt(series) => Holdup::NextSweep,
             _ => Holdup::Disk,
         }
     }

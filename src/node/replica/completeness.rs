@@ -114,6 +114,18 @@ impl Completeness {
         Ok(())
     }
 
+    /// Durably records that this node has retired all layouts before `layout`, and so had all its slots under that one.
+    pub fn note_retired(
+        &mut self,
+        layout: LayoutId,
+        store: &mut Store,
+        disk: &mut dyn Disk,
+    ) -> Result<(), StoreError> {
+        store.write(keyspace::WHOLE, &layout, disk)?;
+        self.whole = Some(layout);
+        Ok(store.engine.sync_now(disk)?)
+    }
+
     /// Withholds the floor from `slots` until the next sweep, because this node may lack some of their keys.
     pub fn doubt(&mut self, slots: &[Slot], store: &mut Store, ctx: &mut Context) -> Result<(), StoreError> {
         let mut next = Unproven { series: ctx.identity.series, ..self.unproven.clone() };
@@ -234,10 +246,12 @@ impl Completeness {
     }
 
     /// Records that this node has received all its slots, if it has. The node must not report this before the record is
-    /// durable, or it would take its disk for an old copy after a crash.
+    /// durable, or it would take its disk for an old copy after a crash. A node that a forced layout has disowned keeps
+    /// its [earlier record](Completeness::note_retired).
     pub fn record_whole(&mut self, store: &mut Store, ctx: &mut Context) {
         if let Some(placement) =
             ctx.placement.filter(|it| it.history().is_changing() && self.whole != Some(it.id()))
+            && !placement.history().disowns(ctx.me())
             && placement.fetched_by(ctx.me()).all(|slot| self.received.contains(slot))
             && let Ok((_, position)) = store.write(keyspace::WHOLE, &placement.id(), ctx.disk)
         {

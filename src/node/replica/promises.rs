@@ -173,7 +173,8 @@ pub fn dissolve(keys: &[Bytes], store: &mut Store, disk: &mut dyn Disk) -> Resul
     fence::dissolve(store, disk)
 }
 
-/// Discards the series recorded by [`inherit_swept`], because it is meaningless in another cluster.
+/// Discards the series recorded by [`inherit_swept`], because it is meaningless in another cluster, or on the other
+/// side of a forced layout.
 pub fn forget_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     store.engine.put(keyspace::SWEPT_SERIES, None, disk)?;
     Ok(())

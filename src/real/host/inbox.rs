@@ -133,10 +133,19 @@ pub enum Event {
     Died(&'static str),
     /// A request to notify peers that the node is about to shut down.
     Stopping,
-    /// A request to be notified once no peer is waiting for the outcome of a forwarded write.
-    AwaitForwards(tokio::sync::oneshot::Sender<()>),
+    /// A request to be notified of a milestone. It replaces any earlier one.
+    Await(Milestone, tokio::sync::oneshot::Sender<()>),
     /// A request to process the queued events, close the node, and stop.
     Stop,
+}
+
+/// A state that the start or the stop of a node waits for.
+#[derive(Clone, Copy, Debug)]
+pub enum Milestone {
+    /// The node has heard of another member, or there is none.
+    PeerHeard,
+    /// No peer is waiting for the outcome of a forwarded write.
+    ForwardsEnded,
 }
 
 /// Requests read from one connection at the same time. They reach the node as one event, so a pipeline pays only once
@@ -245,7 +254,7 @@ impl Event {
             | Event::Loaded(_)
             | Event::Died(_)
             | Event::Stopping
-            | Event::AwaitForwards(_)
+            | Event::Await(..)
             | Event::Stop => {}
         }
     }

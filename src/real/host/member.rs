@@ -118,7 +118,7 @@ impl Member {
             quarantine,
             gauges,
             parked: Parked::new(&config.node),
-            forwards_ended: None,
+            awaited: None,
         };
         Ok(Member { node: sender.node, inbox, owner })
     }

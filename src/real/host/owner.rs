@@ -26,7 +26,7 @@ use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::cluster;
 use crate::real::host::disk::impatient::Impatient;
-use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
+use crate::real::host::inbox::{Answer, Asked, Batch, Event, Milestone, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
 use crate::real::host::parked::{Parked, Prefetch};
@@ -73,8 +73,8 @@ pub struct Owner {
     pub is_leftover: bool,
     pub quarantine: Quarantine,
     pub gauges: Gauges,
-    /// The channel for the notification requested by [`Event::AwaitForwards`].
-    pub forwards_ended: Option<oneshot::Sender<()>>,
+    /// The notification requested by [`Event::Await`].
+    pub awaited: Option<(Milestone, oneshot::Sender<()>)>,
 }
 
 /// The reason the owner exited.
@@ -154,8 +154,11 @@ impl Owner {
             self.links.flush();
             let look = self.node.look();
             self.links.renew_stalled(std::time::Instant::now(), |node| look.reaches(node));
-            let owes_outcomes = || self.node.look().owes_outcomes() || self.parked.has_forwards();
-            if let Some(signal) = self.forwards_ended.take_if(|_| !owes_outcomes()) {
+            let is_reached = |milestone| match milestone {
+                Milestone::PeerHeard => !look.knows_no_peer(),
+                Milestone::ForwardsEnded => !look.owes_outcomes() && !self.parked.has_forwards(),
+            };
+            if let Some((_, signal)) = self.awaited.take_if(|awaited| is_reached(awaited.0)) {
                 let _late = signal.send(());
             }
             ended = self.turn().await;
@@ -288,8 +291,8 @@ impl Owner {
                 None
             }
             Event::Stopping => self.step(Input::Stopping),
-            Event::AwaitForwards(signal) => {
-                self.forwards_ended = Some(signal);
+            Event::Await(milestone, signal) => {
+                self.awaited = Some((milestone, signal));
                 None
             }
             Event::Died(thread) => Some(Ended::Died(thread)),

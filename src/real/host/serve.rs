@@ -20,7 +20,7 @@ use crate::real::config::NodeConfig;
 use crate::real::host::descriptors::Allowed;
 use crate::real::host::error::ServeError;
 use crate::real::host::first_seed::ClientHold;
-use crate::real::host::inbox::{Event, Inbox};
+use crate::real::host::inbox::{Event, Inbox, Milestone};
 use crate::real::host::listen::accept;
 use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
@@ -125,8 +125,9 @@ impl Process {
             dealt.push((runtime.clone(), Clients(server)));
             inboxes.push(inbox);
         }
+        let news = hear_of_peers(inboxes.clone(), Duration::from_nanos(config.node.gossip_every.as_nanos()));
         let serving =
-            tokio::spawn(serve_clients(listener, Dealer::new(dealt), hold, stop_clients.subscribe()));
+            tokio::spawn(serve_clients(listener, Dealer::new(dealt), hold, news, stop_clients.subscribe()));
         Ok(Process {
             _seats: seats,
             inboxes,
@@ -178,11 +179,13 @@ async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
     }
 }
 
-/// Accepts clients. A founder first waits for the delay in `hold`, while the operating system queues the connections.
+/// Accepts clients. A founder first waits for the delay in `hold`, and any other node for `news` of its peers.
+/// Meanwhile, the operating system queues the connections.
 async fn serve_clients(
     listener: Listener,
     dealer: Dealer,
     hold: Option<ClientHold>,
+    news: impl Future,
     mut stop: watch::Receiver<bool>,
 ) {
     if let Some(hold) = hold {
@@ -191,6 +194,11 @@ async fn serve_clients(
         dealer.traffic().is_shut_out.store(true, Ordering::Relaxed);
         let _not_stopped = tokio::time::timeout(delay, stop.wait_for(|&stop| stop)).await;
         hold.extend_while_shut_out(dealer.traffic().clone());
+    } else {
+        tokio::select! {
+            _ = news => {}
+            _ = stop.wait_for(|&stop| stop) => {}
+        }
     }
     accept(listener, dealer, stop).await;
 }
@@ -249,10 +257,26 @@ fn server(config: &NodeConfig, members: &[Member], port: u16) -> Server {
 async fn finish_forwards(inbox: Inbox) {
     inbox.deliver(Event::Stopping);
     tokio::time::sleep(NOTICE).await;
-    let (signal, ended) = oneshot::channel();
-    inbox.deliver(Event::AwaitForwards(signal));
-    let _halted = ended.await;
+    reach(&inbox, Milestone::ForwardsEnded).await;
     tokio::time::sleep(LAST_FRAMES).await;
+}
+
+/// Waits until a node has reached `milestone`, or has halted.
+async fn reach(inbox: &Inbox, milestone: Milestone) {
+    let (signal, reached) = oneshot::channel();
+    inbox.deliver(Event::Await(milestone, signal));
+    let _halted = reached.await;
+}
+
+/// Waits up to half a gossip round until each member has news of its peers. A node that has just started takes all of
+/// them to be up. If it forwarded a write to one that is down, the write's outcome would be unknown.
+async fn hear_of_peers(inboxes: Vec<Inbox>, gossip_every: Duration) {
+    let all = async {
+        for inbox in &inboxes {
+            reach(inbox, Milestone::PeerHeard).await;
+        }
+    };
+    let _unheard = tokio::time::timeout(gossip_every / 2, all).await;
 }
 
 #[cfg(test)]

@@ -26,6 +26,8 @@ use crate::sim::world::World;
 pub struct Abandoned {
     /// The layouts that any node has adopted.
     layouts: SortedSet<LayoutId>,
+    /// The history with the newest of those layouts.
+    latest: Option<History>,
     /// The layouts that have been the oldest in force on any node.
     oldest: SortedSet<LayoutId>,
     /// The members of those layouts: the nodes whose joins have ended.
@@ -49,6 +51,13 @@ impl Abandoned {
         self.nodes.retain(|&node| layout.member(node).is_none());
         let before = self.nodes.len();
         self.nodes.extend(layout.lost());
+        if let Some(latest) = self.latest.take_if(|latest| layout.id().is_newer_than(latest.id()))
+            && history.is_forced_since(&latest)
+        {
+            // The forcing node cannot list the nodes that have joined on the other side.
+            self.nodes.extend(latest.newest().nodes().filter(|node| !history.nodes().contains(node)));
+        }
+        self.latest.get_or_insert_with(|| history.clone());
         if self.nodes.len() > before { self.given_up(&self.writes, world) } else { Vec::new() }
     }
 
@@ -64,18 +73,34 @@ impl Abandoned {
         let (gone, others): (Vec<usize>, Vec<usize>) =
             (0..hosts.len()).partition(|&host| self.nodes.contains(&hosts[host].id()));
         let mut opened = SortedMap::new();
-        let mut holds = |host: usize, version: &Version| {
+        let mut evidence = |host: usize, version: &Version| {
             let open = || Holdings::of(host, gone.contains(&host), world);
             let with_hints = !gone.contains(&host) || self.joined.contains(&hosts[host].id());
-            opened.entry(host).or_insert_with(open).as_mut().is_some_and(|disk| disk.has(version, with_hints))
+            opened
+                .entry(host)
+                .or_insert_with(open)
+                .as_mut()
+                .and_then(|disk| disk.evidence(version, with_hints))
         };
         let lost = writes.iter().filter(|(version, copies)| {
+            // A floor is all that remains of a delete that the lost nodes have swept among themselves.
+            let mut is_only_on_lost = |least| {
+                let mut has = |&host: &usize| evidence(host, version) >= Some(least);
+                gone.iter().filter(|host| has(host)).count() >= usize::from(*copies)
+                    && !others.iter().any(has)
+            };
             gone.len() >= usize::from(*copies)
-                && gone.iter().filter(|&&host| holds(host, version)).count() >= usize::from(*copies)
-                && !others.iter().any(|&host| holds(host, version))
+                && (is_only_on_lost(Evidence::Copy) || is_only_on_lost(Evidence::Floor))
         });
         lost.map(|(version, _)| version.clone()).collect()
     }
+}
+
+/// What a disk shows of a write, from the weakest evidence to the strongest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    Floor,
+    Copy,
 }
 
 /// The data and the hints on a disk.
@@ -98,10 +123,14 @@ impl Holdings {
         Some(Holdings { store, hints })
     }
 
-    fn has(&mut self, (key, dot): &Version, with_hints: bool) -> bool {
-        self.store.load(key).is_some_and(|held| held.holds(*dot) || has_seen(held.clock(), *dot))
-            || with_hints
-                && self.hints.get(key).is_some_and(|hints| hints.iter().any(|clock| has_seen(clock, *dot)))
+    fn evidence(&mut self, (key, dot): &Version, with_hints: bool) -> Option<Evidence> {
+        let held = self.store.load(key).unwrap_or_default();
+        let hints = self.hints.get(key).filter(|_| with_hints);
+        let mut clocks = hints.into_iter().flatten().chain([held.clock()]);
+        if held.holds(*dot) || clocks.any(|clock| has_seen(clock, *dot)) {
+            return Some(Evidence::Copy);
+        }
+        held.clock().covers(*dot).then_some(Evidence::Floor)
     }
 }
 

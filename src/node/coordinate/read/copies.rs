@@ -27,14 +27,15 @@ pub struct Copies {
     asked: PerReplica<NodeId>,
     /// Fingerprints that arrived before any full copy.
     early: Vec<(NodeId, Option<u128>)>,
+    is_disputed: bool,
 }
 
 /// The result of comparing a replica's fingerprint with that of the first full copy.
 #[derive(Debug, PartialEq)]
 pub enum Compared {
     Equal(Arc<Siblings>),
-    /// The fingerprints differ, so the replica must send its full copy.
-    Different,
+    /// The fingerprint differs from that of this full copy.
+    Different(Arc<Siblings>),
     /// No full copy has arrived yet.
     Early,
 }
@@ -52,7 +53,10 @@ impl Copies {
         match &self.first {
             Some(first) => match *self.fingerprint.get_or_insert_with(|| fingerprint(first)) == digest {
                 true => Compared::Equal(first.clone()),
-                false => Compared::Different,
+                false => {
+                    self.is_disputed = true;
+                    Compared::Different(first.clone())
+                }
             },
             None => {
                 if self.early.iter().all(|early| early.0 != node) {
@@ -66,6 +70,11 @@ impl Copies {
     /// Returns whether a full copy has arrived.
     pub fn is_found(&self) -> bool {
         self.first.is_some()
+    }
+
+    /// Returns whether a fingerprint has differed from that of the first full copy.
+    pub fn is_disputed(&self) -> bool {
+        self.is_disputed
     }
 
     /// Records that a full copy has been requested from `node`.
@@ -103,7 +112,7 @@ mod tests {
         copies.compare(NodeId(2), None);
         let empty = Arc::new(Siblings::default());
         assert_eq!(copies.found(&empty).as_slice(), [(NodeId(2), None)]);
-        assert_eq!(copies.compare(NodeId(2), None), Compared::Equal(empty));
-        assert_eq!(copies.compare(NodeId(3), Some(7)), Compared::Different);
+        assert_eq!(copies.compare(NodeId(2), None), Compared::Equal(empty.clone()));
+        assert_eq!(copies.compare(NodeId(3), Some(7)), Compared::Different(empty));
     }
 }

@@ -19,9 +19,11 @@
 //! for the absent replicas ([`ReadTally`]). In that case, the read may miss a write that only the absent replicas hold.
 //!
 //! Every replica receives the request, but if the replicas agree, at most one full copy has to cross the network
-//! ([`copies`]). A replica whose data differs sends its full copy one round trip later.
+//! ([`copies`]). A replica whose data differs sends its full copy one round trip later, unless the coordinator already
+//! has that data ([`disputes`]).
 
 pub mod copies;
+pub mod disputes;
 pub mod found;
 pub mod state;
 
@@ -42,6 +44,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer, note_success, note_timeout};
 use crate::node::coordinate::answered::Answered;
 use crate::node::coordinate::read::copies::{Compared, Copies};
+use crate::node::coordinate::read::disputes::Disputes;
 use crate::node::coordinate::read::found::found;
 use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
@@ -68,6 +71,7 @@ use crate::ring::token::slot_of;
 pub struct Reads {
     open: SortedQueue<OpId, Box<Read>>,
     pub(super) answered: Answered,
+    disputes: Disputes,
 }
 
 impl Reads {
@@ -228,11 +232,14 @@ impl Reads {
                 }
             }
             Held::Siblings(siblings) => {
+                if read.copies.is_disputed() {
+                    self.disputes.note(&read.key, &siblings, ctx);
+                }
                 let early = read.copies.found(&siblings);
                 read.take(node, siblings);
-                early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
+                early.into_iter().for_each(|it| compare(read, op, it, &mut self.disputes, replica, ctx));
             }
-            Held::Digest(digest) => compare(read, op, node, digest, ctx),
+            Held::Digest(digest) => compare(read, op, (node, digest), &mut self.disputes, replica, ctx),
             // The sender no longer replicates the slot. The read restarts once this node has the sender's layouts.
             Held::Hints(hints) => {
                 ctx.ask_whether_change_ended(node);
@@ -311,7 +318,7 @@ impl Reads {
     /// Advances a read when a reply or acknowledgement arrives.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op) else { return };
-        let behind = read.set_goal(ctx);
+        let behind = read.set_goal(&self.disputes, ctx);
         if let Some(outcome) = read.outcome(ctx) {
             assert!(!read.replied, "a read must be answered only once");
             let mixed = matches!(outcome, Outcome::Rejected(Rejection::Type { .. }));
@@ -324,7 +331,7 @@ impl Reads {
             answer(read.asker, outcome, ctx);
         }
         for node in behind {
-            bring_to_goal(read, op, node, replica, ctx);
+            bring_to_goal(read, op, node, &mut self.disputes, replica, ctx);
         }
         if read.replied && read.is_open() {
             let bytes = read.key.len() + read.merged.as_ref().map_or(0, |merged| merged.value_bytes());
@@ -335,7 +342,16 @@ impl Reads {
         {
             self.answered.remove(op);
             ctx.end_op(op, read.deadline);
-            repair_replicas(&read, replica, ctx);
+            self.repair(&read, replica, ctx);
+        }
+    }
+
+    /// Repairs the stale replicas of a read that has ended.
+    fn repair(&mut self, read: &Read, replica: &mut Replica, ctx: &mut Context) {
+        repair_replicas(read, &mut self.disputes, replica, ctx);
+        if self.open.is_empty() {
+            // Without concurrent reads, the states would only take up memory.
+            self.disputes = Disputes::default();
         }
     }
 
@@ -394,7 +410,7 @@ impl Reads {
             note_timeout(read.asker, read.started, ctx);
             answer(read.asker, read.failed(), ctx);
         }
-        repair_replicas(&read, replica, ctx);
+        self.repair(&read, replica, ctx);
     }
 
     /// Abandons all reads on shutdown and returns an outcome for each waiting client.
@@ -567,11 +583,23 @@ fn stand_in_for_vacant(
 }
 
 /// Compares a replica's fingerprint with that of the full copy. If they match, the fingerprint counts as the replica's
-/// reply. Otherwise, the replica must send its full copy.
-fn compare(read: &mut Read, op: OpId, node: NodeId, digest: Option<u128>, ctx: &mut Context) {
+/// reply. Otherwise, the replica must send its full copy, unless this node recognises the fingerprint.
+fn compare(
+    read: &mut Read,
+    op: OpId,
+    (node, digest): (NodeId, Option<u128>),
+    disputes: &mut Disputes,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) {
     match read.copies.compare(node, digest) {
         Compared::Equal(siblings) => read.take(node, siblings),
-        Compared::Different => {
+        Compared::Different(first) => {
+            disputes.note(&read.key, &first, ctx);
+            if let Some(known) = disputes.find(&read.key, digest, replica, ctx) {
+                ctx.fact(Fact::FingerprintRecognised);
+                return read.take(node, known);
+            }
             ctx.fact(Fact::FingerprintDiffered);
             ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
             read.allow_another_trip(op, node, ctx);
@@ -581,10 +609,18 @@ fn compare(read: &mut Read, op: OpId, node: NodeId, digest: Option<u128>, ctx: &
 }
 
 /// Sends the read's result to `node`, or stores it locally if `node` is this node.
-fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx: &mut Context) {
+fn bring_to_goal(
+    read: &Read,
+    op: OpId,
+    node: NodeId,
+    disputes: &mut Disputes,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) {
     let Some(goal) = &read.goal else { return };
     ctx.fact(Fact::ReadRepaired);
     if node != ctx.me() {
+        disputes.note_repair(&read.key, &goal.siblings, node, ctx);
         let (key, siblings) = (read.key.clone(), goal.siblings.clone());
         return ctx.send(node, Message::Store { op, key, siblings, early: false });
     }
@@ -612,7 +648,7 @@ fn store_again(read: &mut Read, op: OpId, ctx: &mut Context) {
 
 /// Sends the merged data to each replica that lacks part of it, unless that replica has already been sent the same
 /// data.
-fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
+fn repair_replicas(read: &Read, disputes: &mut Disputes, replica: &mut Replica, ctx: &mut Context) {
     let Some(merged) = &read.merged else { return };
     if read.answers.iter().all(|(_, held)| knows(held, merged)) {
         return;
@@ -625,7 +661,7 @@ fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
         None => false,
     };
     for (node, _) in read.answers.iter().filter(|(node, held)| !held.knows(merged) && !was_sent(node)) {
-        if read.awaits_transfer(*node, ctx) {
+        if read.awaits_transfer(*node, ctx) || disputes.withholds(&read.key, merged, *node, ctx) {
             continue;
         }
         ctx.fact(Fact::ReadRepaired);
@@ -634,6 +670,7 @@ fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
             // If this node cannot store the data, the Merkle exchange repairs the key later.
             let _ = replica.merge(&read.key, merged, ctx);
         } else {
+            disputes.note_repair(&read.key, merged, *node, ctx);
             let (key, siblings) = (read.key.clone(), merged.clone());
             ctx.send(*node, Message::Store { op: NO_REPLY, key, siblings, early: false });
         }

@@ -12,6 +12,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::read::copies::Copies;
+use crate::node::coordinate::read::disputes::Disputes;
 use crate::node::coordinate::read::found::found;
 use crate::node::pace::PATIENCE_MIN;
 use crate::node::request::{Outcome, Rejection, Sources};
@@ -111,7 +112,7 @@ impl Read {
     /// Sets the goal once enough nodes have replied, and returns the replicas that still need the result. The goal
     /// stays fixed even if later replies contain more data; otherwise, a read might never complete while clients kept
     /// writing to the key.
-    pub fn set_goal(&mut self, ctx: &Context) -> PerReplica<NodeId> {
+    pub fn set_goal(&mut self, disputes: &Disputes, ctx: &mut Context) -> PerReplica<NodeId> {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
             && !self.awaits_undoubted()
@@ -135,7 +136,11 @@ impl Read {
                 behind.push(*node);
             }
         }
-        behind.retain(|&mut node| !self.awaits_transfer(node, ctx) || self.needs_new_replicas(&goal, ctx));
+        if !behind.is_empty() && !self.needs_repairs(&goal, ctx) {
+            behind.retain(|&mut node| {
+                !self.awaits_transfer(node, ctx) && !disputes.withholds(&self.key, &goal.siblings, node, ctx)
+            });
+        }
         goal.sent.extend(behind.iter().copied());
         self.goal = Some(goal);
         behind
@@ -194,7 +199,7 @@ impl Read {
     }
 
     /// Returns whether the quorum is out of reach for the replicas that hold the result or are about to respond.
-    fn needs_new_replicas(&self, goal: &Goal, ctx: &Context) -> bool {
+    fn needs_repairs(&self, goal: &Goal, ctx: &Context) -> bool {
         let pace = &ctx.responses.reads;
         let is_near = |node| pace.distance(node).max(pace.lag(node, ctx.now.mono)) < PATIENCE_MIN;
         let is_due = |node| self.tally.expects(node) && ctx.responds(node) && is_near(node);

@@ -66,7 +66,7 @@ pub struct Question {
     quorum: Option<Quorum>,
     pub is_parked: bool,
     /// For a parked edit, another edit's query that has made this node catch up as far as this edit requires.
-    informed_by: Option<OpId>,
+    pub informed_by: Option<OpId>,
 }
 
 /// The replicas whose copies this node has merged, including itself, and the condition that they must meet.

@@ -16,7 +16,7 @@ use crate::causal::types::edit::Edit;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::write::ask::{Learned, Question, Questions, must_catch_up};
+use crate::node::coordinate::write::ask::{Question, Questions, must_catch_up};
 use crate::node::request::{Command, Request};
 
 /// Edits are parked only if those in flight add up to this multiple of `limits.grouped_bytes`. Waiting can cost a round
@@ -126,7 +126,6 @@ impl Groups {
     pub fn followers<'a>(
         &self,
         (leader, shared): (&Request, &Consistency),
-        learned: Option<Learned>,
         route: &Route,
         questions: &'a Questions,
         ctx: &Context,
@@ -134,8 +133,7 @@ impl Groups {
         let Some(edits) = self.get(&leader.key, shared) else { return Vec::new() };
         let (timeout, deadline) = (shared.timeout, ctx.now.mono + shared.timeout);
         let is_informed = |edit: &Question| {
-            matches!(learned, Some(Learned::Latest(query)) if covers(query, (leader, shared), edit))
-                || must_catch_up(&edit.request.command, route, shared, ctx).is_none()
+            edit.informed_by.is_some() || must_catch_up(&edit.request.command, route, shared, ctx).is_none()
         };
         // Only the write for an increment collects the other nodes' counts.
         let counts = |request| last_edit(request).map(Edit::counts);
@@ -216,13 +214,14 @@ mod tests {
                 park(&here, &count, Consistency { timeout, ..strict }, ctx);
             }
             let alike = park(&here, &count, strict, ctx);
-            let learned = Some(Learned::Latest(ctx.begin_question()));
+            let query = ctx.begin_question();
             park(&here, &count, strict, ctx);
             let groups = Groups([(key.clone(), [Edits { consistency: strict, ..edits }].into())].into());
-            let followers = groups.followers((&count, &strict), learned, &here, &questions, ctx);
+            groups.inform(query, (&count, &strict), &here, &mut questions, ctx);
+            let followers = groups.followers((&count, &strict), &here, &questions, ctx);
             assert_eq!(followers.iter().map(|edit| edit.op).collect::<Vec<_>>(), [alike]);
             let all = Consistency { w: Level::All, ..strict };
-            assert!(groups.followers((&count, &all), learned, &here, &questions, ctx).is_empty());
+            assert!(groups.followers((&count, &all), &here, &questions, ctx).is_empty());
         });
     }
 }

@@ -37,7 +37,7 @@ use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::group::Groups;
 use crate::node::coordinate::write::hint_budget::HintBudget;
 use crate::node::coordinate::write::number::{
-    Numbered, can_catch_up, number_again, number_and_store, number_hints, obstacle,
+    Numbered, bytes_held_up, can_catch_up, number_again, number_and_store, number_hints, obstacle,
 };
 use crate::node::coordinate::write::recipients::{
     ask_all_keepers, ask_keepers_again, keep_hint, pass_over, spread, stand_in_for,
@@ -131,7 +131,7 @@ impl Writes {
         if let Some(Learned::Latest(query)) = learned {
             self.groups.inform(query, (request, consistency), route, &mut self.questions, ctx);
         }
-        let followers = self.groups.followers((request, consistency), learned, route, &self.questions, ctx);
+        let followers = self.groups.followers((request, consistency), route, &self.questions, ctx);
         let (ops, followers): (Vec<OpId>, Vec<&Request>) =
             followers.iter().map(|it| (it.op, &it.request)).unzip();
         let Some((mut numbered, position)) =
@@ -173,7 +173,8 @@ impl Writes {
             // The write is rejected before the query, while it can still be passed on.
             return Err(Rejection::Overloaded);
         }
-        self.questions.ask(asker, route, request, consistency, None, ctx);
+        let op = self.questions.ask(asker, route, request, consistency, None, ctx);
+        self.groups.note(op, (request, consistency), bytes_held_up(request, replica, ctx), ctx);
         Ok(())
     }
 

@@ -31,6 +31,9 @@ use crate::node::replica::{Replica, note_error};
 use crate::node::request::{Command, Expiry, Rejection, Request};
 use crate::storage::Position;
 
+/// A key may exceed its size limit by this factor, because each of three replicas may have written the same data.
+const COPIES: usize = 3;
+
 /// A write that has been assigned a dot.
 pub struct Numbered {
     /// The key's siblings after the write. Every replica merges them with its own.
@@ -53,6 +56,8 @@ pub struct Numbered {
 enum Basis<'a> {
     /// The data that this node holds as one of the given replicas.
     Data(Certainty, &'a [NodeId]),
+    /// The data as this actor has just written it, for a later edit of the same [group](super::group).
+    Group(Certainty, Actor),
     Hints,
     /// The hints, for a write that replaces all that this actor has handed off.
     HandedOff(Actor),
@@ -61,7 +66,12 @@ enum Basis<'a> {
 impl Basis<'_> {
     /// Returns whether querying the other replicas would reveal nothing new.
     fn has_asked(self) -> bool {
-        !matches!(self, Basis::Data(Certainty::Stored | Certainty::Partial, _))
+        match self {
+            Basis::Data(certainty, _) | Basis::Group(certainty, _) => {
+                matches!(certainty, Certainty::Asked | Certainty::Alone)
+            }
+            Basis::Hints | Basis::HandedOff(_) => true,
+        }
     }
 }
 
@@ -84,8 +94,7 @@ pub fn number_and_store(
     let basis = Basis::Data(certainty, placement.replicas(slot));
     // A query may predate the followers, so they cannot rely on it.
     let unasked = if followers.is_empty() { certainty } else { ask::certainty(route, ctx) };
-    let followers = (followers, Basis::Data(unasked, placement.replicas(slot)));
-    let kept = store(&stored, request, followers, basis, swept, replica, ctx);
+    let kept = store(&stored, request, (followers, unasked), basis, swept, replica, ctx);
     replica.store.put_back(stored);
     let is_frozen = replica.is_out_of_space();
     match kept {
@@ -103,7 +112,7 @@ pub fn number_and_store(
 fn store(
     stored: &Stored,
     request: &Request,
-    (followers, unasked): (&[&Request], Basis),
+    (followers, unasked): (&[&Request], Certainty),
     basis: Basis,
     swept: u32,
     replica: &mut Replica,
@@ -135,9 +144,9 @@ fn store(
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
-    let mut earlier = Vec::new();
+    let (mut earlier, group) = (Vec::new(), Basis::Group(unasked, numbered.dot.actor));
     for follower in followers {
-        match number(&numbered.siblings, unasked, follower, &mut replica.numbering, ctx) {
+        match number(&numbered.siblings, group, follower, &mut replica.numbering, ctx) {
             Ok(Some(next)) if !next.again && next.dot.actor == numbered.dot.actor => {
                 earlier.push(core::mem::replace(&mut numbered, next));
             }
@@ -163,6 +172,17 @@ pub fn obstacle(replica: &mut Replica) -> Option<StoreError> {
     } else {
         replica.store.engine.is_behind().then_some(StoreError::Overloaded)
     }
+}
+
+/// Returns the size of a key if other edits should wait for the query that `request` needs, or else zero. After an edit
+/// of the wrong type or an expiry time for a missing key, the next such edit would need a query too.
+pub fn bytes_held_up(request: &Request, replica: &mut Replica, ctx: &mut Context) -> usize {
+    let Command::Edit { edits } = &request.command else { return 0 };
+    let (held, now) = (replica.store.load(&request.key, ctx.disk).unwrap_or_default(), ctx.now.wall);
+    let is_of_type = edits.first().is_some_and(|edit| held.admit(edit).is_ok());
+    let settles_it =
+        held.has_expired_data(now) || is_of_type && !depends_on_lifetime(&request.command, None, &held, now);
+    if settles_it { held.value_bytes() } else { 0 }
 }
 
 /// Returns a key's size if this node can merge other replicas' copies. If it cannot, a delete proceeds without them,
@@ -406,17 +426,16 @@ fn choose_actor<V: Value>(
     numbering: &mut Numbering,
     ctx: &Context,
 ) -> Option<Actor> {
+    let must_ask = || !basis.has_asked() && depends_on_lifetime(&request.command, seen, before, ctx.now.wall);
     let (certainty, replicas) = match basis {
         Basis::Data(certainty, replicas) => (certainty, replicas),
+        Basis::Group(_, actor) => return (!must_ask()).then_some(actor),
         Basis::Hints => return Some(numbering.stand_in_actor(&request.key, before.clock())),
         Basis::HandedOff(actor) => return Some(actor),
     };
     let missing = seen.and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
     numbering.note_missing(missing);
-    if missing.is_some() && certainty == Certainty::Stored {
-        return None;
-    }
-    if !basis.has_asked() && depends_on_lifetime(&request.command, seen, before, ctx.now.wall) {
+    if missing.is_some() && certainty == Certainty::Stored || must_ask() {
         return None;
     }
     let certainty = ask::about_own_writes(certainty, numbering.has_used_spare(before.clock()), replicas, ctx);
@@ -589,7 +608,7 @@ fn tolerated_bytes(command: &Command, held: usize, ctx: &Context) -> usize {
         return held;
     }
     // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
-    held.min(2 * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
+    held.min(COPIES * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
 }
 
 /// Rejects a result that mixes types, or exceeds both the per-key limits and the `tolerated` size. A delete may make
@@ -609,7 +628,9 @@ fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<
     let max = siblings_bytes_max(ctx.config.value_max as usize);
     let allowed = || match siblings.is_deleted() {
         true => SIBLINGS_MERGED_BYTES_MAX,
-        false => (max + bookkeeping(siblings.parts()).min(max)).min(SIBLINGS_BYTES_MAX).max(tolerated),
+        false => (max + bookkeeping(siblings.parts()).min((COPIES - 1) * max))
+            .min(SIBLINGS_BYTES_MAX)
+            .max(tolerated),
     };
     let bytes = siblings.value_bytes();
     if bytes > max && bytes > allowed() {
@@ -622,12 +643,17 @@ fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<
     }
 }
 
-/// Returns the weight of the parts that have room of their own: records, and a counter's parts beyond its first.
+/// Returns the weight of the parts that have room of their own: records, and an element's parts beyond its first.
 /// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
+/// Likewise, a set would be full at a third of its limit if three coordinators added the same members concurrently.
 fn bookkeeping(parts: &[TypedPart]) -> usize {
-    let mut counters = SortedSet::new();
-    let extra =
-        parts.iter().filter(|part| part.is_record() || part.is_of_counter() && !counters.insert(&part.field));
+    let mut elements = SortedSet::new();
+    let extra = parts.iter().filter(|part| match &part.content {
+        PartContent::Cleared(_) => true,
+        PartContent::Counted(_) | PartContent::Assigned(_) => !elements.insert((&part.field, None)),
+        PartContent::Member(member) => !elements.insert((&part.field, Some(member))),
+        PartContent::Expires(_) => false,
+    });
     extra.map(TypedPart::weight).sum()
 }
 
@@ -743,13 +769,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_removal_may_keep_more_than_twice_the_size_limit() {
+    fn only_a_removal_may_keep_more_than_three_times_the_size_limit() {
         let edit = |update| Command::Edit { edits: [Edit { field: Some("field".into()), update }].into() };
         Bench::new(3).act(|_, ctx| {
             let max = siblings_bytes_max(ctx.config.value_max as usize);
             let tolerated = |update, held| tolerated_bytes(&edit(update), held, ctx);
-            assert_eq!([max + 1, 3 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 2 * max]);
-            assert!(tolerated(Update::Clear, 3 * max) >= 3 * max);
+            assert_eq!([max + 1, 4 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 3 * max]);
+            assert!(tolerated(Update::Clear, 4 * max) >= 4 * max);
         });
     }
 }

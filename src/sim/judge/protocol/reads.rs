@@ -158,7 +158,8 @@ fn repairs(key: &Bytes, round: &RoundTrip, step: &[Observation], node: &Subject)
     let is_due = node.node.errand(round.op).is_none()
         && [stale, fresh].iter().all(|it| node.node.replicas(key).contains(it))
         && dot.series() >= node.node.floor().max(held.clock().floor())
-        && !node.has_reported(Fact::RepairTooLarge);
+        && !node.has_reported(Fact::RepairTooLarge)
+        && !node.has_reported(Fact::RepairWithheld);
     if !is_due || round.supplied.contains(&stale) || step.iter().any(repairs) {
         return None;
     }
