@@ -23,7 +23,7 @@ impl<V: Value> SiblingsOf<V> {
     pub fn version_until(&self, version: &Version<V>) -> Option<WallTime> {
         match self.last_change() {
             Some((at, until)) if at > (version.stamp, version.dot) => until,
-            _ => version.until,
+            _ => version.until.filter(|_| version.value.is_some()),
         }
     }
 
@@ -42,8 +42,17 @@ impl<V: Value> SiblingsOf<V> {
             |version: &Version<V>| !is_counter && self.live_parts().any(|part| part.stamp > version.stamp);
         match last.filter(|version| version.value.is_some() && !is_outlived(version)) {
             Some(version) => self.version_until(version),
-            None => self.last_change().and_then(|(_, until)| until),
+            None => self.last_change().map_or_else(|| self.inherited_until(), |(_, until)| until),
         }
+    }
+
+    /// Returns the time at which the key expired if it has been deleted since, and all its parts are edits that
+    /// stand-ins had accepted by then. They would have expired too if their hints had arrived before the delete.
+    fn inherited_until(&self) -> Option<WallTime> {
+        let tombstones = self.versions().iter().filter(|version| version.value.is_none());
+        let until = tombstones.filter_map(|tombstone| tombstone.until).max()?;
+        let is_late = |part: &TypedPart| part.dot.actor.is_guest() && part.stamp < until;
+        (self.has_live_parts() && self.live_parts().all(is_late)).then_some(until)
     }
 
     /// Returns the time by which all the key's data has expired, including siblings that a later write hides. Returns
@@ -83,14 +92,15 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the siblings that result from a delete, along with its dot. If the delete has a context, the tombstone
     /// takes over the stamp of the data that it replaces. With a new stamp, it would hide a value that another client
-    /// has written in the meantime.
-    pub fn after_delete(&self, write: Write, seen: Option<&Clock>) -> (Siblings, Dot) {
+    /// has written in the meantime. If a counter, set or hash has expired by `now`, the tombstone records when.
+    pub fn after_delete(&self, write: Write, seen: Option<&Clock>, now: WallTime) -> (Siblings, Dot) {
         let (mut next, dot) = self.after_put(write, seen, None);
-        if let (Some(seen), Some(tombstone)) = (seen, next.version_mut(dot)) {
+        if let Some(seen) = seen {
             let versions = self.versions().iter().map(|version| (version.dot, version.stamp));
             let all = versions.chain(self.parts().iter().map(|part| (part.dot, part.stamp)));
             let replaced = all.filter(|&(dot, _)| seen.covers(dot)).map(|(_, stamp)| stamp);
-            tombstone.stamp = replaced.max().unwrap_or_default();
+            next.restamp(dot, replaced.max().unwrap_or_default());
+            next.expire_at(dot, self.ends().filter(|&ends| ends <= now && self.has_live_parts()));
         }
         (next, dot)
     }
@@ -161,6 +171,13 @@ impl Siblings {
             for (field, gone) in by_field(self.extract(|part| !part.is_record()).into_iter()) {
                 self.leave_cleared(write, &field, &gone);
             }
+        }
+    }
+
+    /// Sets the stamp of the version identified by `dot`.
+    pub fn restamp(&mut self, dot: Dot, stamp: WallTime) {
+        if let Some(version) = self.version_mut(dot) {
+            version.stamp = stamp;
         }
     }
 
@@ -265,6 +282,30 @@ mod tests {
         edit(&mut siblings, by(1, 11), Update::Expire(Some(WallTime(50))));
         siblings.put(by(2, 20), Some(&Clock::EMPTY), None);
         assert_eq!(siblings.until(), Some(WallTime(50)));
+    }
+
+    #[test]
+    fn only_the_earlier_edits_of_a_stand_in_expire_with_a_deleted_key() {
+        let mut counter = Siblings::default();
+        edit(&mut counter, by(1, 10), Update::Count(1));
+        edit(&mut counter, by(1, 11), Update::Expire(Some(WallTime(50))));
+        let until = |old: &Siblings, at, late: Write| {
+            let (mut deleted, _) = old.after_delete(by(1, at), Some(old.clock()), WallTime(at));
+            assert!(!deleted.has_expired_data(WallTime(99)) && deleted.ends().is_none());
+            let mut hint = Siblings::default();
+            edit(&mut hint, late, Update::Count(1));
+            deleted.merge(&hint);
+            deleted.ends().map(|until| until.0)
+        };
+        let guest = |stamp| Write { actor: Actor::guest(NodeId(2), 0), ..by(2, stamp) };
+        assert_eq!([until(&counter, 60, guest(49)), until(&counter, 60, guest(50))], [Some(50), None]);
+        assert_eq!(
+            until(&counter, 40, guest(30)),
+            None,
+            "a client has deleted the key along with its lifetime"
+        );
+        assert_eq!(until(&counter, 60, by(2, 49)), None, "a replica may have deleted and recreated the key");
+        assert_eq!(until(&value(), 60, guest(49)), None, "the stand-in may have deleted the string");
     }
 
     #[test]

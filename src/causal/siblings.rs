@@ -39,7 +39,8 @@ pub struct Version<V = Bytes> {
     /// The write's timestamp, from the coordinator's hybrid clock. It determines which value is returned to clients
     /// that expect a single value, and whether a change to the key's lifetime applies to this version.
     pub stamp: WallTime,
-    /// The version's expiry time, or `None` if it never expires. See [`lifetime`](crate::causal::lifetime).
+    /// The version's expiry time, or `None` if it never expires. A tombstone holds the time at which the deleted parts
+    /// had expired, if they had. See [`lifetime`](crate::causal::lifetime).
     pub until: Option<WallTime>,
     /// The value, or `None` for a tombstone. A delete is a write like any other, so concurrent writes survive it.
     pub value: Option<V>,
@@ -333,7 +334,16 @@ impl<V: Value> SiblingsOf<V> {
             return self.missed_by_delete(write);
         }
         let (clock, parts) = (self.clock.clone(), self.parts.clone());
-        Some(Siblings { clock, parts, ..Siblings::EMPTY })
+        Some(Siblings { clock, parts, versions: self.tombstones_for(write), ..Siblings::EMPTY })
+    }
+
+    /// Returns the tombstones if `write` increments a plain value that has been deleted here, and nothing otherwise.
+    fn tombstones_for(&self, write: &Siblings) -> Few<Version, 1> {
+        let counts = |part: &TypedPart| matches!(part.content, PartContent::Counted(_));
+        let is_wanted = write.versions.iter().any(|version| version.value.is_some())
+            && write.parts.iter().any(counts)
+            && self.versions.iter().all(|version| version.value.is_none());
+        self.versions.iter().filter(|_| is_wanted).map(Version::to_owned).collect()
     }
 
     /// Returns whether a later write has replaced another attempt at the request behind the plain `write`, or has
@@ -485,10 +495,13 @@ impl Siblings {
     }
 
     /// Merges a report from [`SiblingsOf::beside`] but keeps the plain values, because such a report omits them.
+    /// Only a report with tombstones proves that its replica has no such value.
     pub(in crate::causal) fn join_parts(&mut self, reported: &Siblings) {
         let versions = self.versions.clone();
         self.join(reported);
-        self.versions = versions;
+        if reported.versions.is_empty() {
+            self.versions = versions;
+        }
     }
 
     /// Replaces an actor's counter part with `earlier`, which must be an earlier part by the same actor.

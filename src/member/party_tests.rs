@@ -341,6 +341,15 @@ fn a_member_that_is_down_is_still_contacted() {
     assert!(asked > 0);
 }
 
+/// A wiped founder waits only a few rounds for the members of its old cluster.
+#[test]
+fn dead_spares_do_not_delay_the_contact_with_a_member_that_is_down() {
+    let mut party = Party::new(11);
+    party.run(20, |_, _| true, |node| node < 2);
+    let Party { views, rng, .. } = &mut party;
+    assert!((0..20).all(|_| views[0].targets(rng, 0, |node| node.0 < 3).contains(&NodeId(2))));
+}
+
 #[test]
 fn gossip_messages_are_bounded_in_clusters_of_any_size() {
     let mut view = ClusterView::new(card(0, 1), EVERY, SUSPECT_AFTER, GossipLimits::default(), Instant::ZERO);

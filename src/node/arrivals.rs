@@ -85,6 +85,7 @@ impl Arrivals {
         if let Some(generations) = self.peers.get_mut(&node) {
             keep_last(generations, 1);
         }
+        self.evict(|peer| peer == node);
     }
 
     /// Evicts the writes that predate the previous call, so that only a busy peer occupies much memory. A sender first

@@ -16,6 +16,7 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::member::view::ClusterView;
 use crate::node::config::Config;
+use crate::ring::placement::Placement;
 
 /// The protocol version that introduced [`TimeQuestion`].
 pub const CLOCKS_SINCE: u8 = 28;
@@ -125,19 +126,26 @@ pub struct PeerClocks {
     shared: Option<Now>,
 }
 
+/// The nodes that may have a say in the time, and the layouts that show which of them are members.
+#[derive(Clone, Copy)]
+pub struct Voters<'a> {
+    pub view: &'a ClusterView,
+    pub placement: Option<&'a Placement>,
+}
+
 impl PeerClocks {
     pub fn new(now: Now) -> PeerClocks {
         PeerClocks { voted: now, ..PeerClocks::default() }
     }
 
     /// Starts a gossip round. Returns whether to ask this round's partners for the time.
-    pub fn round(&mut self, view: &ClusterView, config: &Config, now: Now) -> bool {
+    pub fn round(&mut self, voters: Voters, config: &Config, now: Now) -> bool {
         let is_within = |rounds, reply: &TimeReply| {
             now.mono.since(reply.arrived.mono) < config.gossip_every.saturating_mul(rounds)
         };
         self.replies.retain(|reply| is_within(REPLY_LASTS, reply));
         self.compared_for = if self.replies.is_empty() { 0 } else { self.compared_for + 1 };
-        self.vote(view, config, now);
+        self.vote(voters, config, now);
         let median = self.median(self.corrected(now));
         self.lead = Duration(now.wall.0).as_millis() as i64 - Duration(median.0).as_millis() as i64;
         let is_wrong = median.0.abs_diff(now.wall.0) > config.clock_skew_max.0;
@@ -148,7 +156,7 @@ impl PeerClocks {
         }
         is_wrong
             || self.before_jump.is_some() && self.steady_replies().count() < self.replies.len()
-            || !self.has_enough(view)
+            || !self.has_enough(voters.view)
             || !self.replies.back().is_some_and(|reply| is_within(ASK_EVERY, reply))
     }
 
@@ -158,11 +166,11 @@ impl PeerClocks {
     }
 
     /// Returns the peers to ask again if the clock has jumped since the last vote.
-    pub fn note_jump(&mut self, view: &ClusterView, config: &Config, now: Now) -> Vec<NodeId> {
+    pub fn note_jump(&mut self, voters: Voters, config: &Config, now: Now) -> Vec<NodeId> {
         if !has_jumped(self.voted, now) {
             return Vec::new();
         }
-        self.vote(view, config, now);
+        self.vote(voters, config, now);
         self.replies.iter().map(|reply| reply.from).collect()
     }
 
@@ -206,7 +214,7 @@ impl PeerClocks {
     }
 
     /// Adopts the time of the peers if a majority of machines agree with each other, but not with this one.
-    pub fn vote(&mut self, view: &ClusterView, config: &Config, now: Now) {
+    pub fn vote(&mut self, voters: Voters, config: &Config, now: Now) {
         let before = core::mem::replace(&mut self.voted, now);
         if has_jumped(before, now) {
             (self.steady_since, self.before_jump) = (now.mono, Some(self.corrected(before)));
@@ -231,7 +239,7 @@ impl PeerClocks {
             let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
             // The peers that still reply can uphold the established time while the others are down.
             established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
-                || votes >= self.votes_needed(time < now.wall, view, config)
+                || votes >= self.votes_needed(time < now.wall, since, voters, config)
         };
         // The shortest round trip gives the most precise time.
         let best = dissent.clone().filter(|&(_, time)| has_majority(time)).min();
@@ -244,15 +252,23 @@ impl PeerClocks {
     }
 
     /// Returns how many peers can outvote this node: a majority of the machines, or a full sample of a large cluster.
-    /// A machine that has been replaced does not count. Nor does one that is down if the vote `turns_back` the time,
-    /// which deletes nothing.
-    fn votes_needed(&self, turns_back: bool, view: &ClusterView, config: &Config) -> usize {
+    /// A machine that is down does not count if it has been replaced or is no member, or if the vote `turns_back` the
+    /// time, which deletes nothing. It does count if it has answered a question asked at `since` or later.
+    fn votes_needed(
+        &self,
+        turns_back: bool,
+        since: Instant,
+        Voters { view, placement }: Voters,
+        config: &Config,
+    ) -> usize {
         let (members, mut machines) = (view.members(), Vec::from([&config.site]));
         for &(card, is_up) in members.iter().filter(|(card, _)| card.node != view.own_news().card.node) {
-            let is_absent = !is_up && self.replies.iter().all(|reply| reply.from != card.node);
+            let has_voted = |reply: &TimeReply| reply.from == card.node && reply.asked >= since;
+            let is_absent = !is_up && !self.replies.iter().any(has_voted);
             let is_replaced = || members.iter().any(|&(other, is_up)| is_up && other.address == card.address);
+            let is_gone = || placement.is_some_and(|it| it.member(card.node).is_none()) || is_replaced();
             let is_new = || !machines.iter().any(|site| site.shares_host(&card.site));
-            if machines.len() < 2 * PEERS_MAX && !(is_absent && (turns_back || is_replaced())) && is_new() {
+            if machines.len() < 2 * PEERS_MAX && !(is_absent && (turns_back || is_gone())) && is_new() {
                 machines.push(&card.site);
             }
         }
@@ -325,6 +341,10 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
+    fn all(view: &ClusterView) -> Voters<'_> {
+        Voters { view, placement: None }
+    }
+
     fn at(mono: u64, wall: u64) -> Now {
         Now { mono: Instant(mono * SECOND), wall: WallTime(wall * SECOND) }
     }
@@ -350,7 +370,7 @@ mod tests {
 
     fn voted(clocks: &mut PeerClocks, now: Now) -> u64 {
         let bench = Bench::new(3);
-        clocks.vote(&bench.view, &bench.shared.config, now);
+        clocks.vote(all(&bench.view), &bench.shared.config, now);
         clocks.corrected(now).wall.0 / SECOND
     }
 
@@ -361,15 +381,15 @@ mod tests {
         for times in [&[100][..], &[100, 200], &[100, 500], &[501, 502]] {
             assert_eq!(time(times), 510, "{times:?}");
         }
-        let needed = [1, 3, 4, 7, 30]
-            .map(Bench::new)
-            .map(|it| PeerClocks::default().votes_needed(false, &it.view, &it.shared.config));
+        let needed = [1, 3, 4, 7, 30].map(Bench::new).map(|it| {
+            PeerClocks::default().votes_needed(false, Instant::ZERO, all(&it.view), &it.shared.config)
+        });
         assert_eq!(needed, [2, 2, 3, 4, 6]);
     }
 
     #[test]
-    fn a_machine_that_is_down_counts_against_a_later_time_unless_it_has_been_replaced() {
-        let needed = |address_of: u64| {
+    fn a_machine_that_is_down_counts_against_a_later_time_unless_it_has_been_replaced_or_removed() {
+        let needed = |(address_of, members): (u64, u64)| {
             let (mut bench, mut dead) = (Bench::new(3), gossip(4, 1, Default::default()));
             dead.sender.card.address = card(address_of).address;
             bench.view.merge(NodeId(4), &dead, bench.now.mono);
@@ -379,10 +399,12 @@ mod tests {
                     Gossip { accusations: [accusation].into(), ..gossip(observer, 2, Default::default()) };
                 bench.view.merge(NodeId(observer), &report, bench.now.mono);
             }
-            [true, false]
-                .map(|back| PeerClocks::default().votes_needed(back, &bench.view, &bench.shared.config))
+            let voters = Voters { view: &bench.view, placement: Some(&Bench::new(members).placement) };
+            // The last reply of node 4 is too old to be a vote.
+            let (clocks, since) = (told(&[500; 3], 1), at(11, 0).mono);
+            [true, false].map(|back| clocks.votes_needed(back, since, voters, &bench.shared.config))
         };
-        assert_eq!([4, 1, 2].map(needed), [[2, 3], [2, 2], [2, 2]]);
+        assert_eq!([(4, 4), (1, 4), (2, 4), (4, 3)].map(needed), [[2, 3], [2, 2], [2, 2], [2, 2]]);
     }
 
     #[test]
@@ -402,7 +424,7 @@ mod tests {
         let bench = Bench::new(3);
         for (jumped, reply, time) in [(900, 501, 501), (900, 100, 900), (100, 501, 100)] {
             let (mut clocks, now) = (told(&[500, 500], 1), at(13, jumped));
-            let mut asked = || clocks.note_jump(&bench.view, &bench.shared.config, now).len();
+            let mut asked = || clocks.note_jump(all(&bench.view), &bench.shared.config, now).len();
             assert_eq!([asked(), asked()], [2, 0]);
             clocks.hear(NodeId(2), TimeQuestion::new(&bench.view, now), at(0, reply).wall, &bench.view, now);
             assert_eq!(voted(&mut clocks, now), time);
@@ -427,7 +449,7 @@ mod tests {
     #[test]
     fn an_old_reply_cannot_start_a_correction() {
         let (mut clocks, bench) = (told(&[900, 500], 1), Bench::new(3));
-        clocks.round(&bench.view, &bench.shared.config, at(12, 500));
+        clocks.round(all(&bench.view), &bench.shared.config, at(12, 500));
         let question = TimeQuestion { run: Generation::nth(1), asked: Duration::from_secs(12) };
         for (node, time) in [(3, 500), (2, 900)] {
             clocks.hear(NodeId(node), question, at(0, 900).wall, &bench.view, at(12, 500));
@@ -447,7 +469,7 @@ mod tests {
     fn a_node_asks_in_every_round_while_its_clock_is_wrong_or_has_just_jumped_and_rarely_otherwise() {
         let config = Config { gossip_every: Duration::from_secs(1), ..Bench::new(3).shared.config };
         let (mut clocks, view) = (told(&[500, 500], 1), Bench::new(3).view);
-        let mut round = |now| (clocks.round(&view, &config, now), clocks.error_millis());
+        let mut round = |now| (clocks.round(all(&view), &config, now), clocks.error_millis());
         assert!((1..CONFIRMED_AFTER).all(|_| round(at(12, 400)) == (true, 0)));
         let rounds = [at(12, 400), at(12, 499), at(43, 530), at(44, 531)].map(&mut round);
         assert_eq!(rounds, [(true, -100_000), (true, 0), (false, 0), (true, 0)]);

@@ -15,7 +15,7 @@ use crate::disk::Disk;
 use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
-use crate::node::clocks::{PeerClocks, TimeQuestion, can_tell_time};
+use crate::node::clocks::{PeerClocks, TimeQuestion, Voters, can_tell_time};
 use crate::node::config::Config;
 use crate::node::congestion::QUEUES_PER_WRITE;
 use crate::node::fact::Fact;
@@ -338,9 +338,13 @@ impl<'a> Context<'a> {
         self.compare_clocks(asked);
     }
 
+    pub fn voters(&self) -> Voters<'a> {
+        Voters { view: self.view, placement: self.placement }
+    }
+
     /// Asks this round's gossip `partners` for the time if a comparison is due.
     fn compare_clocks(&mut self, partners: &[NodeId]) {
-        if self.clocks.round(self.view, self.config, self.uncorrected) {
+        if self.clocks.round(self.voters(), self.config, self.uncorrected) {
             self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
             self.ask_for_time(partners);
         }
@@ -348,7 +352,7 @@ impl<'a> Context<'a> {
 
     /// Compares clocks at once after a jump, because requests use the new time until the peers have replied.
     pub fn watch_clock(&mut self) {
-        let peers = self.clocks.note_jump(self.view, self.config, self.uncorrected);
+        let peers = self.clocks.note_jump(self.voters(), self.config, self.uncorrected);
         self.ask_for_time(&peers);
     }
 

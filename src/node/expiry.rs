@@ -29,7 +29,7 @@ use crate::node::context::Context;
 use crate::node::expiry::backlog::{ExpiryBacklog, answers_reads};
 use crate::node::expiry::deferred::DeferredKeys;
 use crate::node::expiry::steady_clock::SteadyClock;
-use crate::node::expiry::window::{Success, Window};
+use crate::node::expiry::window::{CHECK_EVERY, Success, Window};
 use crate::node::fact::Fact;
 use crate::node::replica::store::{rounded_expiry, weight};
 use crate::node::replica::{Replica, keyspace, prefetch};
@@ -44,6 +44,8 @@ const SLOW: u64 = 8;
 const TURN: Duration = Duration::from_secs(3600);
 /// The disk usage, in percent, from which expired keys no longer wait for all their replicas.
 const CROWDED: u8 = 80;
+/// The most index entries that a node counts in order to tell whether keys keep expiring.
+const INFLOW_MAX: usize = 4096;
 const READ: Command = Command::Get { context: None };
 
 /// An entry in the expiry index.
@@ -105,7 +107,8 @@ impl ExpiredKeys {
         self.is_blocked = room == 0;
         if let Some(pass) = self.pass.as_ref().filter(|_| self.is_blocked) {
             let arrears = Duration(due(ctx).0.saturating_sub(pass.next.0.0));
-            self.window.note_full(arrears, ctx.config.consistency.timeout.divided(2), ctx.now.mono);
+            let (most, now) = (ctx.config.consistency.timeout.divided(2), ctx.now.mono);
+            self.window.note_full(arrears, most, now, |entries| has_inflow(entries, replica, ctx));
         }
         // A former member keeps its data, but never has a turn to delete any.
         let may_begin = self.open.is_empty() && ctx.placement.is_none_or(|it| it.member(ctx.me()).is_some());
@@ -143,6 +146,7 @@ impl ExpiredKeys {
             if ended.is_none() {
                 self.advanced = ctx.now.mono;
             }
+            self.window.examined += 1;
             done += weight(bytes);
             if done >= max {
                 rest = Some((until, [&key[..], &[0]].concat().into()));
@@ -342,6 +346,22 @@ fn due(ctx: &Context) -> WallTime {
     WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0))
 }
 
+/// Returns whether at least this many index `entries` have fallen due since the window's previous check. If the answer
+/// would have to wait for the disk, assumes that they have.
+fn has_inflow(entries: usize, replica: &mut Replica, ctx: &mut Context) -> bool {
+    let (due, mut missing) = (due(ctx), entries.clamp(1, INFLOW_MAX));
+    let [from, to] =
+        [WallTime(due.0.saturating_sub(CHECK_EVERY.0)), due].map(|at| keyspace::expiry_key(at, b""));
+    let count = |_: &[u8]| {
+        missing -= 1;
+        missing > 0
+    };
+    ctx.disk.is_cold()
+        || replica.store.scan_index(&from, &to, ctx.config.limits.removed_skipped, ctx.disk, count)
+            != Ok(None)
+        || missing == 0
+}
+
 /// Returns how long a step for `key` may take with each of its replicas if the nodes are idle, in ascending order.
 /// Deleting a register takes up to three round trips.
 fn round_trips(key: &Bytes, ctx: &Context) -> Vec<Duration> {
@@ -435,6 +455,17 @@ mod tests {
                 assert_eq!(turns, [rank == 0, rank <= 1, true]);
             }
         });
+    }
+
+    #[test]
+    fn the_inflow_consists_of_the_entries_that_have_just_fallen_due() {
+        let (mut bench, _) = expiring();
+        let mut after = |span| {
+            bench.pass(span);
+            [1, 2].map(|entries| bench.act(|replica, ctx| has_inflow(entries, replica, ctx)))
+        };
+        let skew = Bench::new(1).shared.config.clock_skew_max;
+        assert_eq!([skew, CHECK_EVERY, CHECK_EVERY].map(&mut after), [[false; 2], [true, false], [false; 2]]);
     }
 
     #[test]

@@ -192,7 +192,7 @@ impl Mechanisms {
             ctx.note_round_trip(from, question.asked());
         }
         ctx.clocks.hear(from, question, wall, ctx.view, ctx.uncorrected);
-        ctx.clocks.vote(ctx.view, ctx.config, ctx.uncorrected);
+        ctx.clocks.vote(ctx.voters(), ctx.config, ctx.uncorrected);
         ctx.now = ctx.clocks.corrected(ctx.uncorrected);
         self.coordinator.registers.on_time(&mut self.replica, ctx);
     }

@@ -88,6 +88,10 @@ struct Wait {
 }
 
 impl Pace {
+    pub fn forget(&mut self, node: NodeId) {
+        self.nodes.remove(&node);
+    }
+
     /// Records that `node` has responded to a request that started at `started`.
     pub fn note(&mut self, node: NodeId, started: Instant, now: Instant) {
         let took = now.since(started);

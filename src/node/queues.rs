@@ -56,6 +56,10 @@ impl PeerQueue {
 }
 
 impl Queues {
+    pub fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
     pub fn note_query(&mut self, node: NodeId, op: OpId, now: Instant) {
         let queue = self.0.entry(node).or_default();
         // The reply to any later query reveals a loss, but a congested peer may receive no other.

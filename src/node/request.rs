@@ -120,6 +120,12 @@ impl Command {
         }
     }
 
+    /// Returns whether the command stores a value that the client has computed from the previous one. A put says so by
+    /// having a context and keeping the expiry time.
+    pub fn is_rewrite(&self) -> bool {
+        matches!(self, Command::Put { context: Some(_), expiry: Expiry::Keep, .. })
+    }
+
     pub fn is_write(&self) -> bool {
         !matches!(self, Command::Get { .. })
     }
@@ -242,7 +248,7 @@ pub enum Rejection {
     /// type, if the context is very long, or if the context's floor is ahead of the coordinator's series.
     Unseen,
     /// The key is a register, and its current value does not match the context. For other keys, a delete has missed an
-    /// increment, or a write with [`Expiry::Keep`] has missed a delete.
+    /// increment, or a [rewrite](Command::is_rewrite) has missed a write.
     Changed,
     /// The key is a register, which can hold only a single string.
     Register,

@@ -44,6 +44,10 @@ struct Recipient {
 }
 
 impl Resends {
+    pub fn forget(&mut self, node: NodeId) {
+        self.recipients.remove(&node);
+    }
+
     /// Records a reply to `op`. `next` is the first operation that has not begun yet.
     pub fn note_answer(&mut self, node: NodeId, op: OpId, next: OpId, now: Instant) {
         if let Some(recipient) = self.recipients.get_mut(&node) {

@@ -125,6 +125,17 @@ impl Default for Responses {
 }
 
 impl Responses {
+    /// Drops the measurements of a node that the cluster has forgotten. A new machine may reuse its ID.
+    pub fn forget(&mut self, node: NodeId) {
+        self.reads.forget(node);
+        self.writes.forget(node);
+        self.queues.forget(node);
+        self.resends.forget(node);
+        self.last.remove(&node);
+        self.silent.remove(&node);
+        self.probes.remove(&node);
+    }
+
     /// Records that generation `life` of `node` has responded to a request of any kind. The response does not end the
     /// silence of an earlier generation, because this node keeps addressing requests to the old generation until it
     /// learns of the restart.

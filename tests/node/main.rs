@@ -28,6 +28,7 @@ mod reads;
 mod rebuild;
 mod repair;
 mod retries;
+mod rewrites;
 mod scaling;
 mod siblings;
 mod silence;

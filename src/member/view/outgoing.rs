@@ -121,16 +121,13 @@ impl ClusterView {
                 targets.push(node);
             }
         }
-        let silent: Vec<NodeId> = self.silent().collect();
-        let (contacts, members) = (silent.len() * SILENT_CONTACTS, self.members.len());
-        if !silent.is_empty() && (contacts >= members || rng.below(members as u64) < contacts as u64) {
-            targets.extend(rng.pick(&silent));
-        }
         // There may be many former members, and they must not delay the healing of a partition.
-        if silent.len() > SILENT_CONTACTS {
-            let listed: Vec<NodeId> = silent.iter().copied().filter(|&node| is_in_layout(node)).collect();
-            if listed.len() < silent.len() / 2 {
-                targets.extend(rng.pick(&listed));
+        let (listed, former): (Vec<NodeId>, Vec<NodeId>) =
+            self.silent().partition(|&node| is_in_layout(node));
+        for (silent, nodes) in [(&listed, self.members.len() - former.len()), (&former, self.members.len())] {
+            let contacts = silent.len() * SILENT_CONTACTS;
+            if !silent.is_empty() && (contacts >= nodes || rng.below(nodes as u64) < contacts as u64) {
+                targets.extend(rng.pick(silent));
             }
         }
         targets

@@ -246,6 +246,7 @@ impl Cluster {
             self.note_changes(&changes, env.out);
             self.links.clear(node);
             shared.arrivals.forget(node);
+            shared.responses.forget(node);
             self.seeds.iter_mut().for_each(|seed| seed.forget(node));
             env.out.addresses.push((node, None));
             env.out.facts.push(Fact::NodeForgotten);

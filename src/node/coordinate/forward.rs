@@ -1,7 +1,7 @@
 //! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write if a local disk
 //! problem prevents it from coordinating the write. It also forwards some requests to the key's first responsive
-//! replica: increments, changes to registers, and reads of contended registers. A node that cannot store a new
-//! layout forwards all requests.
+//! replica: increments, rewrites, changes to registers, and reads of contended registers. A node that cannot store a
+//! new layout forwards all requests.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
@@ -324,7 +324,9 @@ impl Forwards {
         let forward = self.open.remove(&op)?;
         ctx.end_op(op, forward.deadline);
         ctx.end_wait(op, forward.late);
-        self.durations.insert(node, ctx.now.mono.since(forward.started));
+        if self.durations.insert(node, ctx.now.mono.since(forward.started)).is_none() {
+            self.durations.retain(|&node, _| ctx.view.generation(node).is_some());
+        }
         let has_failed = matches!(outcome, None | Some(Outcome::Rejected(_)));
         if has_failed && forward.is_optional(ctx) && ctx.now.mono < forward.deadline {
             return Some(forward.take_back(ctx.now.mono));

@@ -399,10 +399,11 @@ fn of_registers(asked: &Consistency) -> Consistency {
 
 /// Returns whether the key's home should coordinate a write to an ordinary key. If two replicas coordinate concurrent
 /// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
-/// time. A client that waits for less than a majority, or that names zones, prefers to save the hop.
+/// time. Of two concurrent rewrites, one would be lost. A client that waits for less than a majority, or that names
+/// zones, prefers to save the hop.
 fn is_for_home(request: &Request, route: &Route, consistency: &Consistency) -> bool {
-    matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts))
-        && consistency.w.is_majority(route.placement.layout().n)
+    let counts = matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts));
+    (counts || request.command.is_rewrite()) && consistency.w.is_majority(route.placement.layout().n)
 }
 
 /// Returns whether a replica that cannot coordinate a write should itself forward the write to another replica.

@@ -2,7 +2,7 @@
 //!
 //! Clients wait in the same queues, so the window stays small enough to add little delay. Jitter or a slow replica
 //! looks like such a delay too. A node that keeps losing ground therefore accepts more and more, or its disk would fill
-//! up.
+//! up. A single wave of expired keys, as after a bulk load, is no reason to hurry.
 
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::PATIENCE_MIN;
@@ -10,9 +10,11 @@ use crate::node::pace::PATIENCE_MIN;
 /// The number of keys that a node deletes concurrently even if its steps are slow.
 const LEAST: usize = 16;
 /// How often the node checks whether it is losing ground.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+pub const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The arrears up to which the node counts as keeping up.
 const GRACE: Duration = Duration::from_secs(4);
+/// The arrears beyond which the node hurries even if few keys are expiring at present. The waves may be periodic.
+const WAVE_MAX: Duration = Duration::from_secs(300);
 /// The delay that the node accepts in addition after each check in which it has lost ground.
 const RISE: Duration = Duration::from_millis(4);
 /// The delay that it gives up for each check in which it has kept up.
@@ -26,6 +28,8 @@ pub struct Window {
     allowance: Duration,
     /// The time of the latest check, and the arrears at that time.
     checked: (Instant, Duration),
+    /// The number of index entries that the node has examined since that check.
+    pub examined: usize,
 }
 
 /// A read or a delete that has succeeded.
@@ -45,12 +49,20 @@ impl Window {
     }
 
     /// Records that the window is holding up a pass, which should have deleted its next key `arrears` ago. The
-    /// allowance stops rising at `most`.
-    pub fn note_full(&mut self, arrears: Duration, most: Duration, now: Instant) {
+    /// allowance stops rising at `most`. `has_inflow` tells whether a given number of entries have just fallen due.
+    pub fn note_full(
+        &mut self,
+        arrears: Duration,
+        most: Duration,
+        now: Instant,
+        has_inflow: impl FnOnce(usize) -> bool,
+    ) {
         let (at, before) = self.checked;
         let Some(skipped) = (now.since(at).0 / CHECK_EVERY.0).checked_sub(1) else { return };
         let kept_up = skipped + u64::from(arrears <= GRACE);
-        let rise = if arrears > GRACE && arrears >= before { RISE.0 } else { 0 };
+        let examined = core::mem::take(&mut self.examined) / (skipped as usize + 1);
+        let loses_ground = arrears > GRACE && arrears >= before;
+        let rise = if loses_ground && (arrears > WAVE_MAX || has_inflow(examined / 2)) { RISE.0 } else { 0 };
         self.allowance =
             Duration(self.allowance.0.saturating_sub(FALL.saturating_mul(kept_up).0) + rise).min(most);
         self.checked = (now, arrears);
@@ -94,7 +106,12 @@ mod tests {
     fn allowance(checks: impl IntoIterator<Item = (u64, u64)>) -> u64 {
         let mut window = Window::default();
         for (at, arrears) in checks {
-            window.note_full(Duration::from_secs(arrears), LIMIT, Instant::ZERO + Duration::from_secs(at));
+            window.note_full(
+                Duration::from_secs(arrears),
+                LIMIT,
+                Instant::ZERO + Duration::from_secs(at),
+                |_| true,
+            );
         }
         window.allowance.as_millis()
     }
@@ -117,6 +134,17 @@ mod tests {
         assert_eq!(allowance([(1, 90), (2, 80), (3, 70)]), 4, "the node is working off a backlog");
         assert_eq!(allowance([(1, 5), (2, 4), (4, 4)]), 1);
         assert_eq!(allowance((1..99).map(|at| (at, at))), 250);
+    }
+
+    #[test]
+    fn a_wave_that_has_ended_raises_the_allowance_only_after_minutes() {
+        let after = |(arrears, inflow): (u64, usize)| {
+            let mut window = Window { examined: 100, ..Window::default() };
+            let now = Instant::ZERO + CHECK_EVERY;
+            window.note_full(Duration::from_secs(arrears), LIMIT, now, |wanted| inflow >= wanted);
+            window.allowance.as_millis()
+        };
+        assert_eq!([(300, 49), (300, 50), (301, 0)].map(after), [0, 4, 4]);
     }
 
     #[test]

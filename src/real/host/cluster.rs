@@ -196,7 +196,8 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     }
     let up = |set: &[NodeId]| set.iter().filter(|&&node| look.is_usable(node)).count();
     let holders = |slot| before.older_sets(slot).next().unwrap_or(before.replicas(slot));
-    let pace = status.members.iter().map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
+    let staying = status.members.iter().filter(|member| after.member(member.node).is_some());
+    let pace = staying.map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
     let ordered = |leaves: bool| {
         let nodes = orders.nodes.iter().filter(|(_, order)| order.leaves() == leaves);
         nodes.map(|(node, _)| node.to_string()).collect::<Vec<_>>()

@@ -197,12 +197,16 @@ impl Links {
         }
     }
 
-    /// Replaces the connection to each peer that has not replied for a while. Call this method often.
+    /// Replaces the connection to each peer that has not replied for a while. Call this method often. A node
+    /// shares its link with its dead predecessors at the same address, so one reply is enough.
     pub fn renew_stalled(&mut self, now: Instant, replies: impl Fn(NodeId) -> bool) {
         if now < self.unresponsive.0 + STALL {
             return;
         }
-        let peers: BTreeSet<NodeId> = self.nodes.keys().copied().filter(|&node| !replies(node)).collect();
+        let replying = self.nodes.iter().filter(|(node, _)| replies(**node));
+        let alive: BTreeSet<&Address> = replying.map(|(_, address)| address).collect();
+        let stalled = self.nodes.iter().filter(|(_, address)| !alive.contains(address));
+        let peers: BTreeSet<NodeId> = stalled.map(|(&node, _)| node).collect();
         let links =
             peers.intersection(&self.unresponsive.1).filter_map(|node| self.links.get(&self.nodes[node]));
         links.for_each(|link| link.queue.renew.notify_waiters());
@@ -467,6 +471,7 @@ mod tests {
         let address = listener.local_addr().expect("the listener has an address");
         let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
         links.learn(NodeId(3), &Address(address.to_string().into()));
+        links.learn(NodeId(2), &Address(address.to_string().into()));
         let to = Target::Node(NodeId(3));
         let mut stalled = accepted(&listener, &mut links, &to).await;
         answer(&mut stalled, &Secrets::default()).await.expect("the cluster has no secret");
@@ -474,7 +479,8 @@ mod tests {
         for (round, replies) in (0..).zip([false, true, false, false]) {
             let early = tokio::time::timeout(BRIEF / 10, accepted(&listener, &mut links, &to)).await;
             assert!(early.is_err(), "the link reconnected before round {round}");
-            links.renew_stalled(Instant::now() + STALL * round, |_| replies);
+            // Node 2 is a dead predecessor.
+            links.renew_stalled(Instant::now() + STALL * round, |node| replies && node == NodeId(3));
         }
         accepted(&listener, &mut links, &to).await;
     }

@@ -5,7 +5,7 @@ use std::string::String;
 
 use crate::base::bytes::Bytes;
 use crate::node::request::{Command, Expiry};
-use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
+use crate::real::redis::attempts::{ATTEMPTS, BUSY};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::one_key::OneKey;
 

@@ -115,6 +115,12 @@ impl Handle {
         }
     }
 
+    /// Returns the timeout of each of the command's requests.
+    pub fn timeout(&self) -> Duration {
+        let timeout = self.options.timeout.or(self.defaults.timeout);
+        Duration::from_nanos(timeout.unwrap_or(self.server.node.consistency.timeout).as_nanos())
+    }
+
     /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists,
     /// and the step has a read limit of its own.
     pub fn for_step(&self) -> Handle {
@@ -345,8 +351,8 @@ impl Handle {
             match self.ask(Vec::from([request.clone()])).await?.pop() {
                 Some(Outcome::Written { result, .. }) => return Ok(Some(result)),
                 Some(Outcome::Rejected(Rejection::Changed)) => return Ok(None),
-                // A concurrent increment has turned the string into a counter.
-                Some(Outcome::Rejected(Rejection::Type { .. }))
+                // Concurrent writes have turned the string into a counter or have filled the key.
+                Some(Outcome::Rejected(Rejection::Type { .. } | Rejection::Large { .. }))
                     if matches!(request.command, Command::Put { context: Some(_), .. }) =>
                 {
                     return Ok(None);

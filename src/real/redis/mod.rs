@@ -7,7 +7,8 @@
 //! [`table`] lists the commands, and [`commands`] implements them.
 
 pub mod action;
-pub mod budget;
+pub mod attempts;
+mod budget;
 pub mod catalogue;
 pub mod chance;
 pub mod change;

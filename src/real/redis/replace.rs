@@ -10,7 +10,7 @@ use crate::causal::types::edit::{Edit, Update};
 use crate::node::request::{Command, Expiry, Outcome, Rejection};
 use crate::real::redis::action::request;
 use crate::real::redis::handle::Handle;
-use crate::real::redis::held::{Content, Held, field};
+use crate::real::redis::held::{Content, Held, WRONG_TYPE, field};
 use crate::real::redis::overwrite::Overwrite;
 use crate::real::redis::reply;
 
@@ -35,7 +35,14 @@ pub async fn replace(
     let value_max = node.server.node.value_max as usize;
     let error = |rejection| reply::error(&Outcome::Rejected(rejection));
     let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
-    let Held { content: old, until: old_until, .. } = node.read(key).await?;
+    let Held { content: old, until: old_until, .. } = match node.read(key).await {
+        // Concurrent writes have given the key several types.
+        Err(error) if error.starts_with(WRONG_TYPE) => {
+            node.write(key, Command::Delete { context: None }).await?;
+            Held::default()
+        }
+        held => held?,
+    };
     let Overwrite { early, requests } = Overwrite::plan(&old, &next, value_max).map_err(error)?;
     if discriminant(&old) != discriminant(&next) {
         // A strong key holds only strings, so the first edit will be rejected.

@@ -10,11 +10,13 @@
 //! acknowledged when the write began, so it remains a sibling.
 
 pub mod ask;
+mod bounds;
 pub mod group;
 mod hint_budget;
 pub mod number;
 mod recipients;
-pub mod state;
+pub mod rewrite;
+mod state;
 mod twins;
 
 use alloc::boxed::Box;

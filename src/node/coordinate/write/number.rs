@@ -5,11 +5,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
-use crate::base::limits::{
-    ACTORS_MAX, ACTORS_MERGED_MAX, N_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX,
-    siblings_bytes_max,
-};
-use crate::base::sorted::SortedSet;
+use crate::base::limits::{ACTORS_MAX, N_MAX, SIBLINGS_MAX};
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -20,8 +16,9 @@ use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::write::ask;
+use crate::node::coordinate::write::bounds::{check_bounds, tolerated_bytes};
 use crate::node::coordinate::write::state::{Source, WriteOp};
+use crate::node::coordinate::write::{ask, rewrite};
 use crate::node::fact::Fact;
 use crate::node::replica::guest_writes::GuestWrite;
 use crate::node::replica::hint_store;
@@ -30,9 +27,6 @@ use crate::node::replica::store::{Previous, StoreError, Stored};
 use crate::node::replica::{Replica, note_error};
 use crate::node::request::{Command, Expiry, Rejection, Request};
 use crate::storage::Position;
-
-/// A key may exceed its size limit by this factor, because each of three replicas may have written the same data.
-const COPIES: usize = 3;
 
 /// A write that has been assigned a dot.
 pub struct Numbered {
@@ -375,18 +369,9 @@ fn number<V: Value>(
             };
             ((siblings, edited.dot), edited.result)
         }
-        Command::Put { value, expiry, .. } => {
-            let (mut siblings, dot) = before.after_put(write, seen.as_ref(), Some(value.clone()));
-            if let Some(holds) = siblings.holds_parts() {
-                // The key would retain parts of a convergent value, because the write's context does not cover all of
-                // them.
-                return Err(Rejection::Type { holds });
-            }
-            siblings.expire_at(dot, until(*expiry, before, ctx.now.wall));
-            ((siblings, dot), 0)
-        }
+        Command::Put { value, expiry, .. } => (put(before, write, seen.as_ref(), value, *expiry, ctx)?, 0),
         Command::Delete { .. } => {
-            (before.after_delete(write, seen.as_ref()), i64::from(before.exists(ctx.now.wall)))
+            (before.after_delete(write, seen.as_ref(), ctx.now.wall), i64::from(before.exists(ctx.now.wall)))
         }
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
@@ -408,6 +393,27 @@ fn number<V: Value>(
     };
     let restart = restarts_counter(&request.command, before, ctx.now.wall).then_some(dot);
     Ok(Some(Numbered { siblings, dot, seen, result, again: false, restart, earlier: Vec::new() }))
+}
+
+/// Returns the siblings that result from a put, along with its dot.
+fn put<V: Value>(
+    before: &SiblingsOf<V>,
+    write: Write,
+    seen: Option<&Clock>,
+    value: &Bytes,
+    expiry: Expiry,
+    ctx: &Context,
+) -> Result<(Siblings, Dot), Rejection> {
+    let (mut siblings, dot) = before.after_put(write, seen, Some(value.clone()));
+    if let Some(holds) = siblings.holds_parts() {
+        // The key would retain parts of a convergent value, because the write's context does not cover all of them.
+        return Err(Rejection::Type { holds });
+    }
+    siblings.expire_at(dot, until(expiry, before, ctx.now.wall));
+    if let (Some(seen), Expiry::Keep) = (seen, expiry) {
+        siblings.restamp(dot, rewrite::stamp(seen, before, write.stamp, ctx));
+    }
+    Ok((siblings, dot))
 }
 
 fn restarts_counter<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
@@ -556,20 +562,11 @@ fn seen_by_client<V: Value>(
     if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) && !is_retry() {
         return Err(Rejection::Changed);
     }
-    if would_revive(&request.command, &seen, before, ctx.now.wall) && !is_retry() {
+    if request.command.is_rewrite() && rewrite::is_outdated(&seen, before, ctx.now.wall) && !is_retry() {
         return Err(Rejection::Changed);
     }
     check_floor(&seen, before.clock(), numbering, ctx)?;
     Ok(Some(seen))
-}
-
-/// Returns whether a command wants to keep the expiry time of a value that a write unknown to the client has removed.
-/// The expiry time is gone too, so the value would return and never expire.
-fn would_revive<V: Value>(command: &Command, seen: &Clock, held: &SiblingsOf<V>, now: WallTime) -> bool {
-    matches!(command, Command::Put { expiry: Expiry::Keep, .. })
-        && !held.exists(now)
-        && (held.versions().iter().any(|version| !seen.covers(version.dot))
-            || held.parts().iter().any(|part| !seen.covers(part.dot)))
 }
 
 /// Rejects a context whose floor would cover writes that this node has yet to make. `held` is the key's clock.
@@ -595,66 +592,6 @@ fn fits(seen: &Clock, held: &Clock) -> bool {
     // Beyond a limit, a context may bring nothing new, not even in exchange for what it absorbs.
     (joined.entries().len() <= ACTORS_MAX || joined.entries().iter().all(|dot| held.names(dot.actor)))
         && (joined.cloud().len() <= cloud_max || joined.cloud().iter().all(|&dot| held.covers(dot)))
-}
-
-/// Returns the size that `command` may leave behind even if it exceeds the limit. A key that has `held` bytes may be
-/// over the limit already, because another node has a higher limit or because replicas have merged their data.
-fn tolerated_bytes(command: &Command, held: usize, ctx: &Context) -> usize {
-    // Like a delete, a removal or a new expiry time may make the key grow.
-    if command.adds_no_data() {
-        return SIBLINGS_MERGED_BYTES_MAX;
-    }
-    if matches!(command, Command::Delete { .. }) {
-        return held;
-    }
-    // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
-    held.min(COPIES * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
-}
-
-/// Rejects a result that mixes types, or exceeds both the per-key limits and the `tolerated` size. A delete may make
-/// the key grow, because the record of a deleted counter is larger than the counter was.
-fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<(), Rejection> {
-    if !siblings.parts().is_empty() {
-        // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
-        // all parts of the key.
-        let holds = siblings.holds_all();
-        if holds.len() > 1 {
-            return Err(Rejection::Type { holds: *holds.last().expect("there are several types") });
-        }
-    }
-    if siblings.versions().len() > SIBLINGS_MAX {
-        return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
-    }
-    let max = siblings_bytes_max(ctx.config.value_max as usize);
-    let allowed = || match siblings.is_deleted() {
-        true => SIBLINGS_MERGED_BYTES_MAX,
-        false => (max + bookkeeping(siblings.parts()).min((COPIES - 1) * max))
-            .min(SIBLINGS_BYTES_MAX)
-            .max(tolerated),
-    };
-    let bytes = siblings.value_bytes();
-    if bytes > max && bytes > allowed() {
-        return Err(Rejection::Large { max: max as u32 });
-    }
-    if siblings.clock().is_valid() {
-        Ok(())
-    } else {
-        Err(Rejection::Actors { max: ACTORS_MERGED_MAX as u32 })
-    }
-}
-
-/// Returns the weight of the parts that have room of their own: records, and an element's parts beyond its first.
-/// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
-/// Likewise, a set would be full at a third of its limit if three coordinators added the same members concurrently.
-fn bookkeeping(parts: &[TypedPart]) -> usize {
-    let mut elements = SortedSet::new();
-    let extra = parts.iter().filter(|part| match &part.content {
-        PartContent::Cleared(_) => true,
-        PartContent::Counted(_) | PartContent::Assigned(_) => !elements.insert((&part.field, None)),
-        PartContent::Member(member) => !elements.insert((&part.field, Some(member))),
-        PartContent::Expires(_) => false,
-    });
-    extra.map(TypedPart::weight).sum()
 }
 
 /// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value for a
@@ -766,16 +703,5 @@ mod tests {
         assert!(fits(&seen, &held));
         dots(400..800, 5).for_each(|dot| seen.record(dot));
         assert!(!fits(&seen, &held));
-    }
-
-    #[test]
-    fn only_a_removal_may_keep_more_than_three_times_the_size_limit() {
-        let edit = |update| Command::Edit { edits: [Edit { field: Some("field".into()), update }].into() };
-        Bench::new(3).act(|_, ctx| {
-            let max = siblings_bytes_max(ctx.config.value_max as usize);
-            let tolerated = |update, held| tolerated_bytes(&edit(update), held, ctx);
-            assert_eq!([max + 1, 4 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 3 * max]);
-            assert!(tolerated(Update::Clear, 4 * max) >= 4 * max);
-        });
     }
 }

@@ -11,8 +11,8 @@ use crate::causal::types::edit::Update;
 use crate::node::request::{Command, Expiry};
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
+use crate::real::redis::attempts::{ATTEMPTS, BUSY, is_soon};
 use crate::real::redis::commands::edit;
-use crate::real::redis::commands::strings::{ATTEMPTS, BUSY, is_soon};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
 use crate::real::redis::keys::Touch;
@@ -25,8 +25,9 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, quoted, upper};
 
 const CLOCK: &str = "The responding node's clock determines whether a key has expired. `NX`, `XX`, `GT` and `LT` \
-                     are checked before the write, so two concurrent clients can both succeed unless the \
-                     key is strong. Times after the year 2554 are refused.";
+                     are checked before the write, so unless the key is strong, two concurrent clients can both \
+                     succeed, the shorter of two `GT` extensions can win, and the new time can apply to a \
+                     concurrent `SET`. Times after the year 2554 are refused.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("EXPIRE", -3, "write fast", ONE, expire_in).but(CLOCK),
@@ -39,8 +40,10 @@ pub const TABLE: &[Spec] = &[
         Ok(show_time(args[0], |until| seconds(millis(until))))
     }),
     Spec::new("PEXPIRETIME", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], millis))),
-    Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some())))
-        .but("Unless the key is strong, a concurrent `APPEND` or `SET KEEPTTL` on another node can undo it."),
+    Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some()))).but(
+        "Unless the key is strong, a concurrent `SET KEEPTTL` on another node can undo it. So can `APPEND`, \
+              if the key was about to expire.",
+    ),
     Spec::new("GETEX", -2, "write fast", ONE, getex).but(
         "Unless the key is strong, the new expiry time can apply to a concurrent `SET` on another node.",
     ),

@@ -75,6 +75,8 @@ fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
         }
         // If the key has expired between two steps, it holds only the later ones, and it would never expire.
         if until.is_some_and(|until| until <= wall()) {
+            // Every element is new to the key that the command recreates.
+            sum = requests.iter().map(|edits| edits.len() as i64).sum();
             for edits in requests {
                 node.edit(&key, edits).await?;
             }

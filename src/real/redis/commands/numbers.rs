@@ -15,8 +15,8 @@ use crate::real::redis::word::integer;
 pub const ANSWER: &str = "No update is lost. The replies are exact while one replica handles all increments of the \
                           key. During a fault or a layout change, or if `W` is zoned or less than a majority, clients \
                           can get the same number or skip one. An increment that races with `DEL` or `SET` may be \
-                          deleted although its reply counts from the new value. Keys that begin with `strong:` are \
-                          always exact.";
+                          deleted although its reply counts from the new value, and a reply can miss a `SET` that has \
+                          not reached that replica yet. Keys that begin with `strong:` are always exact.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INCR", 2, "write denyoom fast", ONE, |args| Ok(count(args[0], 1))).but(ANSWER),

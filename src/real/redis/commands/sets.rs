@@ -10,7 +10,7 @@ use crate::base::limits::EDITS_MAX;
 use crate::causal::types::edit::Update;
 use crate::node::request::{Command, Outcome};
 use crate::real::redis::action::{Action, request};
-use crate::real::redis::commands::strings::BUSY;
+use crate::real::redis::attempts::BUSY;
 use crate::real::redis::commands::{bulks, change, edit, owned};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};

@@ -9,14 +9,13 @@ use std::vec;
 use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::limits::VALUE_MAX;
-use crate::base::time::WallTime;
 use crate::node::request::{Alteration, Command, Expiry, Request};
 use crate::real::redis::action::{Action, Requests, get, request};
+use crate::real::redis::attempts::{ATTEMPTS, Attempts, BUSY};
 use crate::real::redis::commands::wrong_number;
 use crate::real::redis::condition::Condition;
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::keys::Touch;
-use crate::real::redis::lifetime::rest;
 use crate::real::redis::lifetime::{self, MILLIS, SECONDS, Unit};
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
@@ -29,14 +28,6 @@ use crate::ring::strong::StrongPrefixes;
 const RACE: &str = "If two clients use different nodes at the same time, both can get the same reply, and one \
                     change can be lost. (Keys that begin with `strong:` are not affected.)";
 const ONLY_STRONG: &str = "The key must begin with `strong:`.";
-/// The maximum number of attempts to update a register or a counter. An attempt fails if another client modifies the
-/// register concurrently.
-pub const ATTEMPTS: usize = 100;
-/// The number of attempts after which a command writes the expiry time that it has read instead of using
-/// [`Expiry::Keep`]. Otherwise, it would fail if its reads kept missing a delete that the coordinator has.
-const KEEPING_ATTEMPTS: usize = 3;
-/// A value that expires within this time may expire between the read and the write of a command.
-const SOON_MILLIS: i64 = 2_000;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("GET", 2, "readonly fast", ONE, |args| Ok(Action::ask(Shape::Get, Few::one(get(args[0]))))),
@@ -61,7 +52,10 @@ pub const TABLE: &[Spec] = &[
     })
         .but(RACE),
     Spec::strong("GETDEL", 2, "write fast", ONE, getdel).but(RACE),
-    Spec::strong("APPEND", 3, "write denyoom fast", ONE, append).but(RACE),
+    Spec::strong("APPEND", 3, "write denyoom fast", ONE, append).but(
+        "Unless the key is strong, a concurrent change through another node can occasionally be lost; see the \
+         key points of the manual's page on Redis commands.",
+    ),
     Spec::new("SETRANGE", 4, "write denyoom", ONE, setrange)
         .differs("The string length is limited by `limits.value_max`. See also `APPEND`."),
     Spec::new("INCRBYFLOAT", 3, "write denyoom fast", ONE, incrbyfloat)
@@ -213,8 +207,7 @@ pub fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
 
 /// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the new
 /// string (if any) and the reply. The write carries the context from the read. If the key is a register or a counter
-/// and another client modifies it concurrently, the action is retried. With [`Expiry::Keep`], it is also retried after
-/// a concurrent delete.
+/// and another client modifies it concurrently, the action is retried. With [`Expiry::Keep`], this applies to any key.
 fn modify(
     key: &[u8],
     expiry: Expiry,
@@ -223,16 +216,11 @@ fn modify(
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];
     Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        for attempt in 0..ATTEMPTS {
+        let mut attempts = Attempts::new(node.timeout());
+        for _ in 0..ATTEMPTS {
+            let node = &node.for_step();
             let held = node.read(&key).await?;
-            let context = Some(held.context.clone());
-            // If the value expires before the write arrives, `Keep` would leave the new value without an expiry time.
-            let expiry = match expiry {
-                Expiry::Keep if held.until.is_some_and(is_soon) || attempt >= KEEPING_ATTEMPTS => {
-                    held.until.map_or(Expiry::Never, Expiry::At)
-                }
-                _ => expiry,
-            };
+            let (context, expiry) = (Some(held.context.clone()), attempts.next_expiry(expiry, &held));
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
             if node.write_if(&key, Command::Put { value, context, expiry }).await?.is_some() {
@@ -242,13 +230,6 @@ fn modify(
         Err(BUSY.to_owned())
     }))
 }
-
-pub fn is_soon(until: WallTime) -> bool {
-    rest(until) < SOON_MILLIS
-}
-
-/// The error returned when a command gives up after [`ATTEMPTS`] attempts to update a register or a counter.
-pub const BUSY: &str = "OVERLOADED too much contention on this key: try again later";
 
 /// Returns an action that writes a value and replies with the previous value.
 fn exchange(key: &[u8], next: &[u8], expiry: Expiry, strong: &StrongPrefixes) -> Action {

@@ -1,6 +1,7 @@
 //! Session tests. Each test plays the role of the node.
 
 mod deferred;
+mod races;
 mod strong;
 
 use super::*;

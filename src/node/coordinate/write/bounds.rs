@@ -1,0 +1,91 @@
+//! The limits on what a write may leave under its key.
+
+use crate::base::limits::{
+    ACTORS_MERGED_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max,
+};
+use crate::base::sorted::SortedSet;
+use crate::causal::siblings::Siblings;
+use crate::causal::types::part::{PartContent, TypedPart};
+use crate::node::context::Context;
+use crate::node::request::{Command, Rejection};
+
+/// A key may exceed its size limit by this factor, because each of three replicas may have written the same data.
+const COPIES: usize = 3;
+
+/// Returns the size that `command` may leave behind even if it exceeds the limit. A key that has `held` bytes may be
+/// over the limit already, because another node has a higher limit or because replicas have merged their data.
+pub fn tolerated_bytes(command: &Command, held: usize, ctx: &Context) -> usize {
+    // Like a delete, a removal or a new expiry time may make the key grow.
+    if command.adds_no_data() {
+        return SIBLINGS_MERGED_BYTES_MAX;
+    }
+    if matches!(command, Command::Delete { .. }) {
+        return held;
+    }
+    // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
+    held.min(COPIES * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
+}
+
+/// Rejects a result that mixes types, or exceeds both the per-key limits and the `tolerated` size. A delete may make
+/// the key grow, because the record of a deleted counter is larger than the counter was.
+pub fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<(), Rejection> {
+    if !siblings.parts().is_empty() {
+        // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
+        // all parts of the key.
+        let holds = siblings.holds_all();
+        if holds.len() > 1 {
+            return Err(Rejection::Type { holds: *holds.last().expect("there are several types") });
+        }
+    }
+    if siblings.versions().len() > SIBLINGS_MAX {
+        return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
+    }
+    let max = siblings_bytes_max(ctx.config.value_max as usize);
+    let allowed = || match siblings.is_deleted() {
+        true => SIBLINGS_MERGED_BYTES_MAX,
+        false => (max + bookkeeping(siblings.parts()).min((COPIES - 1) * max))
+            .min(SIBLINGS_BYTES_MAX)
+            .max(tolerated),
+    };
+    let bytes = siblings.value_bytes();
+    if bytes > max && bytes > allowed() {
+        return Err(Rejection::Large { max: max as u32 });
+    }
+    if siblings.clock().is_valid() {
+        Ok(())
+    } else {
+        Err(Rejection::Actors { max: ACTORS_MERGED_MAX as u32 })
+    }
+}
+
+/// Returns the weight of the parts that have room of their own: records, and an element's parts beyond its first.
+/// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
+/// Likewise, a set would be full at a third of its limit if three coordinators added the same members concurrently.
+fn bookkeeping(parts: &[TypedPart]) -> usize {
+    let mut elements = SortedSet::new();
+    let extra = parts.iter().filter(|part| match &part.content {
+        PartContent::Cleared(_) => true,
+        PartContent::Counted(_) | PartContent::Assigned(_) => !elements.insert((&part.field, None)),
+        PartContent::Member(member) => !elements.insert((&part.field, Some(member))),
+        PartContent::Expires(_) => false,
+    });
+    extra.map(TypedPart::weight).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causal::types::edit::{Edit, Update};
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn only_a_removal_may_keep_more_than_three_times_the_size_limit() {
+        let edit = |update| Command::Edit { edits: [Edit { field: Some("field".into()), update }].into() };
+        Bench::new(3).act(|_, ctx| {
+            let max = siblings_bytes_max(ctx.config.value_max as usize);
+            let tolerated = |update, held| tolerated_bytes(&edit(update), held, ctx);
+            assert_eq!([max + 1, 4 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 3 * max]);
+            assert!(tolerated(Update::Clear, 4 * max) >= 4 * max);
+        });
+    }
+}
