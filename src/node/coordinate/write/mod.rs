@@ -15,8 +15,8 @@ pub mod group;
 mod hint_budget;
 pub mod number;
 mod recipients;
-pub mod rewrite;
-mod state;
+mod rewrite;
+pub mod state;
 mod twins;
 
 use alloc::boxed::Box;
