@@ -21,7 +21,7 @@ use crate::ring::placement::Placement;
 /// The protocol version that introduced [`TimeQuestion`].
 pub const CLOCKS_SINCE: u8 = 28;
 /// The number of machines whose replies count.
-const PEERS_MAX: usize = 6;
+pub const PEERS_MAX: usize = 6;
 /// The number of gossip rounds between questions while the clocks agree.
 const ASK_EVERY: u64 = 32;
 /// The number of gossip rounds for which a reply counts. Monotonic clocks drift apart, and peers leave.
@@ -45,6 +45,12 @@ pub struct TimeQuestion {
 impl TimeQuestion {
     pub fn new(view: &ClusterView, now: Now) -> TimeQuestion {
         TimeQuestion { run: view.own_news().card.generation, asked: now.mono.since(Instant::ZERO) }
+    }
+
+    /// Returns the question with which a node volunteers its time after a jump. It belongs to no run, so the message
+    /// is no reply: the recipient has to ask.
+    pub fn unasked() -> TimeQuestion {
+        TimeQuestion { run: Generation::default(), asked: Duration::ZERO }
     }
 
     /// Returns whether this node has asked the question in its present run.
@@ -171,7 +177,23 @@ impl PeerClocks {
             return Vec::new();
         }
         self.vote(voters, config, now);
+        self.peers()
+    }
+
+    /// Returns the peers whose replies count at present.
+    pub fn peers(&self) -> Vec<NodeId> {
         self.replies.iter().map(|reply| reply.from).collect()
+    }
+
+    /// Returns how far the clock has jumped since the last vote.
+    pub fn jump(&self, now: Now) -> Duration {
+        Duration(without_jump(self.voted, now).0.abs_diff(now.wall.0))
+    }
+
+    /// Returns whether another machine agrees with the time that this node uses.
+    pub fn has_support(&self, config: &Config, now: Now) -> bool {
+        let own = self.corrected(now);
+        self.replies.iter().any(|reply| reply.closest(own).0.abs_diff(own.wall.0) <= config.clock_skew_max.0)
     }
 
     /// Returns the replies to the questions that this node has asked since its clock last jumped.
@@ -235,8 +257,14 @@ impl PeerClocks {
             let time = correction.apply(now).filter(|time| time.0.abs_diff(now.wall.0) > ignored)?;
             Some((reply.arrived.mono.since(reply.asked), time))
         });
+        // A reply that has waited for a paused peer allows a range of times. It seconds only an earlier time than its
+        // closest one, which deletes nothing.
+        let allows = |(took, closest): (Duration, WallTime), time: WallTime| {
+            let is_earlier = time < closest && closest < now.wall;
+            agree(time, closest) || is_earlier && closest.0 - time.0 <= skew.saturating_add(took.0)
+        };
         let has_majority = |time| {
-            let votes = dissent.clone().filter(|&(_, other)| agree(time, other)).count();
+            let votes = dissent.clone().filter(|&reply| allows(reply, time)).count();
             // The peers that still reply can uphold the established time while the others are down.
             established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
                 || votes >= self.votes_needed(time < now.wall, since, voters, config)
@@ -405,6 +433,29 @@ mod tests {
             [true, false].map(|back| clocks.votes_needed(back, since, voters, &bench.shared.config))
         };
         assert_eq!([(4, 4), (1, 4), (2, 4), (4, 3)].map(needed), [[2, 3], [2, 2], [2, 2], [2, 2]]);
+    }
+
+    #[test]
+    fn a_reply_from_a_paused_peer_supports_a_precise_earlier_one() {
+        let time = |precise, late| {
+            let (mut clocks, view) = (PeerClocks::new(at(10, 498)), Bench::new(3).view);
+            for (node, time, asked) in [(2, late, 10), (3, precise, 20)] {
+                let question = TimeQuestion::new(&view, at(asked, 0));
+                clocks.hear(NodeId(node), question, at(0, time).wall, &view, at(20, 508));
+            }
+            voted(&mut clocks, at(20, 508))
+        };
+        assert_eq!([time(100, 100), time(98, 100), time(900, 890)], [100, 508, 508]);
+    }
+
+    #[test]
+    fn a_time_has_support_if_a_peer_shares_it_or_has_corrected_it() {
+        let has_support = |times: &[u64]| {
+            let mut clocks = told(times, 1);
+            voted(&mut clocks, at(22, 510));
+            clocks.has_support(&Bench::new(3).shared.config, at(22, 510))
+        };
+        assert_eq!([&[][..], &[100], &[500], &[100, 100]].map(has_support), [false, false, true, true]);
     }
 
     #[test]

@@ -350,10 +350,15 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Compares clocks at once after a jump, because requests use the new time until the peers have replied.
+    /// Compares clocks at once after a jump, because requests use the new time until the peers have replied. The
+    /// peers must compare again too, because the jump may have left one of them with the only wrong clock.
     pub fn watch_clock(&mut self) {
+        let is_large = self.clocks.jump(self.uncorrected) > self.config.clock_skew_max;
         let peers = self.clocks.note_jump(self.voters(), self.config, self.uncorrected);
         self.ask_for_time(&peers);
+        for &peer in peers.iter().filter(|_| is_large) {
+            self.tell_time(peer, TimeQuestion::unasked());
+        }
     }
 
     /// Asks those of `nodes` that can tell the time. Returns whether there are any.

@@ -5,13 +5,13 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
-use crate::base::time::{Duration, Instant};
+use crate::base::time::{Duration, Instant, Now};
 use crate::causal::ballot::RegisterBallot;
 use crate::disk::FileName;
 use crate::member::gossip::SweepProgress;
 use crate::member::keepers::Keepers;
 use crate::member::view::ClusterView;
-use crate::node::clocks::PeerClocks;
+use crate::node::clocks::{PeerClocks, can_tell_time};
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
@@ -22,6 +22,7 @@ use crate::node::mechanisms::Mechanisms;
 use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::repair::merkle::LEAVES;
+use crate::ring::layout::Member;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, Statistics};
@@ -144,12 +145,18 @@ impl<'a> Look<'a> {
             || view.usable(node) && view.has_heard(node) && !self.cluster.links.is_broken(node)
     }
 
-    /// Returns whether the cluster has other members, but this node has heard of none of them since it started.
-    pub fn knows_no_peer(self) -> bool {
-        let (me, view) = (self.shared.identity.node, self.cluster.view());
-        let members = self.placement().into_iter().flat_map(|placement| placement.layout().nodes());
-        let mut others = members.filter(|&node| node != me).peekable();
-        others.peek().is_some() && !others.any(|node| view.has_heard(node))
+    /// Returns whether this node has just started and has yet to hear of another member, or to learn whether its clock
+    /// is right. Members on the same machine start together, so they count only if there are no others.
+    pub fn awaits_peers(self, now: Now) -> bool {
+        let (me, view, config) = (self.shared.identity.node, self.cluster.view(), &self.shared.config);
+        let members = self.placement().map_or_default(|placement| placement.layout().members());
+        let others = || members.iter().filter(|member| member.node != me);
+        let is_remote = |member: &&Member| !member.site.shares_host(&config.site);
+        let has_remote = others().any(|member| is_remote(&member));
+        let mut peers = others().filter(|member| !has_remote || is_remote(member)).peekable();
+        peers.peek().is_some() && !peers.any(|member| view.has_heard(member.node))
+            || others().any(|member| can_tell_time(member.node, view, config))
+                && !self.shared.clocks.has_support(config, now)
     }
 
     /// Returns whether a peer is waiting for the outcome of a write forwarded to this node.

@@ -188,7 +188,9 @@ impl Mechanisms {
 
     /// Handles a peer's reply to a request for the time.
     pub fn on_time(&mut self, from: NodeId, question: TimeQuestion, wall: WallTime, ctx: &mut Context) {
-        if question.is_current(ctx.view) {
+        if question == TimeQuestion::unasked() {
+            ctx.ask_for_time(&ctx.clocks.peers());
+        } else if question.is_current(ctx.view) {
             ctx.note_round_trip(from, question.asked());
         }
         ctx.clocks.hear(from, question, wall, ctx.view, ctx.uncorrected);

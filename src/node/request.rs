@@ -248,7 +248,7 @@ pub enum Rejection {
     /// type, if the context is very long, or if the context's floor is ahead of the coordinator's series.
     Unseen,
     /// The key is a register, and its current value does not match the context. For other keys, a delete has missed an
-    /// increment, or a [rewrite](Command::is_rewrite) has missed a write.
+    /// increment, or a [rewrite](Command::is_rewrite) may have missed a write.
     Changed,
     /// The key is a register, which can hold only a single string.
     Register,

@@ -99,6 +99,8 @@ struct Silence {
     /// Whether this generation of the node has announced its shutdown, in which case its last responses do not end the
     /// silence.
     is_stopping: bool,
+    /// Whether the node's connection has closed, so its process has probably exited.
+    is_closed: bool,
     /// The generation that has most recently shown that it receives this node's frames.
     reached: Option<Generation>,
 }
@@ -252,6 +254,13 @@ impl Responses {
             || self.idle.overdue(node, life).is_some_and(|pinged| !punctuality.is_newer_than(pinged))
     }
 
+    /// Returns for how long generation `life` of `node` has been silent, unless it responds or seems to have exited.
+    pub fn silent_for(&self, node: NodeId, life: Option<Generation>, now: Instant) -> Option<Duration> {
+        self.silence(node, life)
+            .filter(|silence| !silence.is_stopping && !silence.is_closed)
+            .map(|silence| now.since(silence.since))
+    }
+
     /// Returns the members whose [idle links](IdleLinks) need a ping. A link that carries requests needs none, and
     /// neither does one to a member that is no longer up.
     pub fn late_links(&mut self, view: &ClusterView, timeout: Duration, now: Instant) -> Vec<NodeId> {
@@ -308,7 +317,7 @@ impl Responses {
         since: Instant,
         retry: Instant,
     ) -> Instant {
-        let new = Silence { life, since, retry, is_stopping: false, reached: None };
+        let new = Silence { life, since, retry, is_stopping: false, is_closed: false, reached: None };
         let silence = self.silent.entry(node).or_insert(new);
         if silence.life != life {
             *silence = new;
@@ -321,11 +330,19 @@ impl Responses {
     /// Records that the process on `node` has probably exited. Requests bypass the node until `retry`.
     pub fn closed(&mut self, node: NodeId, life: Option<Generation>, now: Instant, retry: Instant) {
         self.note_silence(node, life, now, retry);
+        self.silent.get_mut(&node).into_iter().for_each(|silence| silence.is_closed = true);
     }
 
     /// Records that generation `life` of `node` is about to shut down.
     pub fn stopping(&mut self, node: NodeId, life: Generation, now: Instant, retry: Instant) {
-        let silence = Silence { life: Some(life), since: now, retry, is_stopping: true, reached: None };
+        let silence = Silence {
+            life: Some(life),
+            since: now,
+            retry,
+            is_stopping: true,
+            is_closed: false,
+            reached: None,
+        };
         self.silent.insert(node, silence);
     }
 

@@ -101,7 +101,11 @@ impl History {
 
     /// Returns whether a layout has been forced since the same cluster's history was `earlier`.
     pub fn is_forced_since(&self, earlier: &History) -> bool {
-        self.id().founding == earlier.id().founding && self.id().version / ERA > earlier.id().version / ERA
+        let (own, other) = (self.id(), earlier.id());
+        // Ordinary changes pass a multiple of `ERA` too, but in small steps.
+        own.founding == other.founding
+            && own.version / ERA > other.version / ERA
+            && own.version - other.version >= ERA / 2
     }
 
     /// Returns how many more layouts the members can agree on before older ones must be retired.
@@ -247,6 +251,13 @@ mod tests {
         assert!(forced.is_valid() && forced.room() == 1);
         let versions = |own| history(own).merged(&forced).expect("news").versions();
         assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [1, 2, 1].map(|it| (204_000, it)));
+    }
+
+    #[test]
+    fn the_thousandth_layout_does_not_count_as_forced() {
+        let earlier = history(998..=999);
+        let forced = earlier.forced(layout(1000, 3), NodeId(1)).expect("there is room");
+        assert!(forced.is_forced_since(&earlier) && !history(999..=1001).is_forced_since(&earlier));
     }
 
     #[test]

@@ -199,6 +199,12 @@ impl Scenario {
         if self.changes_layout() { 2 * n } else { n }
     }
 
+    /// Returns whether any two nodes run on the same machine.
+    pub fn has_shared_machine(&self) -> bool {
+        let nodes = &self.nodes;
+        (0..nodes.len()).any(|at| nodes[..at].iter().any(|other| other.site.shares_host(&nodes[at].site)))
+    }
+
     /// Returns the minimum number of replicas per key. The result allows for a temporarily smaller cluster, because
     /// some nodes may leave before others join.
     pub fn fewest_replicas(&self) -> u8 {

@@ -32,9 +32,10 @@ fn last_forward(table: &Table) -> (u64, Message) {
 /// Removes the frame with a forwarded write from the network, and lets the write time out. Then writes `last`, and
 /// delivers the frame.
 fn deliver_late(table: &mut Table, sender: u64, recipient: u64) {
-    // A recipient whose clock has jumped also asks for the time.
+    // A recipient whose clock has jumped also asks for the time, and tells its own.
     let mut frames = std::iter::repeat_with(|| table.intercept());
-    let (from, message) = frames.find(|(_, it)| !matches!(it, Message::TimeWanted(_))).expect("a frame");
+    let (from, message) =
+        frames.find(|(_, it)| !matches!(it, Message::TimeWanted(_) | Message::Time(..))).expect("a frame");
     table.cut.insert((sender, recipient));
     table.advance(Duration::from_secs(3));
     table.heal();

@@ -208,8 +208,9 @@ fn a_delete_with_a_context_is_refused_until_its_coordinator_has_the_counter() {
     table.request(replicas[0], count("hits", 10));
     let (_, context) = shown(&mut table, replicas[0], "hits").expect("a counter");
     let ask = at(delete("hits", Some(context)), Level::One);
-    let unseen = table.request(replicas[2], ask.clone());
-    assert_eq!(unseen, Some(Outcome::Rejected(Rejection::Unseen)));
+    let tag = table.ask(replicas[2], ask.clone());
+    table.advance(Duration::from_secs(1));
+    assert_eq!(table.replies[&tag], Outcome::Rejected(Rejection::Unseen));
     heal(&mut table);
     assert_matches!(table.request(replicas[2], ask), Some(Outcome::Written { .. }));
     table.request(replicas[0], count("hits", 1));

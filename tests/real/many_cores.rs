@@ -4,7 +4,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use kvsim::real::host::backup::Moment;
+use kvsim::real::host::quarantine::MARKER;
 
+use crate::backup::{back_up, replace};
 use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, kvnode};
 use crate::members::{cluster, turn};
 
@@ -21,6 +23,21 @@ fn processes(scratch: &Scratch, count: usize) -> Vec<Node> {
         Node::new(scratch.0.join(format!("p{number}")), free_ports(1)[0], peer, &peers[..1], "members = 2")
     };
     peers.iter().enumerate().map(process).collect()
+}
+
+#[test]
+fn a_member_that_joins_its_restored_sibling_shares_the_quarantine() {
+    let scratch = Scratch::new();
+    let (mut process, backup) = (processes(&scratch, 1).remove(0), scratch.0.join("backup"));
+    configure(&process, "members = 2", "members = 1");
+    process.start();
+    process.connect().insist(&["SET", "key", "old"]);
+    back_up(&process, &backup);
+    replace(&mut process, &backup);
+    configure(&process, "members = 1", "members = 2");
+    process.start();
+    settled(&process, 2);
+    assert!(process.data().join("member-2").join(MARKER).exists());
 }
 
 fn json(args: &[&str]) -> serde_json::Value {

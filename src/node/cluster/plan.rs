@@ -143,12 +143,14 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     layout.member(node).is_none() && is_in_force() && !layout.is_lost(node)
 }
 
-/// Returns whether the change in progress may be waiting for a report from a node that is down. Other members may have
-/// received that report and ended the change, which their gossip does not show. Its leavers are then free to stop. If
-/// changes overlap, the other members may also have ended only the first one.
+/// Returns whether the change in progress may be waiting for a report from a node that is down or has lost its disk.
+/// Other members may have received that report and ended the change, which their gossip does not show. Its leavers are
+/// then free to stop. If changes overlap, the other members may also have ended only the first one.
 pub fn awaits_silent_node(placement: &Placement, view: &ClusterView) -> bool {
     let has_stopped = |node| is_awaited(node, placement) && !view.usable(node);
-    let is_unreported = |node| view.is_down(node) && view.standing(node).whole != placement.id();
+    let has_new_disk = |node| view.card(node).map(|it| it.birth) != placement.member(node).map(|it| it.birth);
+    let is_unreported =
+        |node| (view.is_down(node) || has_new_disk(node)) && view.standing(node).whole != placement.id();
     placement.history().is_changing()
         && (placement.history().layouts().len() > 2
             || placement.oldest().layout().nodes().any(has_stopped)
@@ -247,11 +249,13 @@ pub fn next(
     successor(placement, (n, members, lost), is_ordered && !is_resize, view)
 }
 
-/// Returns whether `node` belongs to a cluster that has had only one host, so that no other member has all its keys. A
-/// second host does not count until it has fetched its data.
+/// Returns whether `node` belongs to a cluster that keeps one replica per key or has had only one host, so that no
+/// other member has all its keys. A second replica or host does not count until it has fetched its data.
 pub fn has_only_copy(node: NodeId, placement: &Placement) -> bool {
     let oldest = placement.oldest().layout();
-    oldest.member(node).is_some_and(|member| member.site.host.is_some()) && oldest.hosts() == 1
+    oldest
+        .member(node)
+        .is_some_and(|member| oldest.n == 1 || member.site.host.is_some() && oldest.hosts() == 1)
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
@@ -652,13 +656,20 @@ mod tests {
     }
 
     #[test]
+    fn with_one_replica_per_key_every_member_has_an_only_copy() {
+        let members = || [1, 2].map(|node| Member::new(NodeId(node), card(1).site, 1, node)).into();
+        let placement = |n| Placement::of(&Layout::new(1, n, members()).expect("a valid layout"));
+        assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &placement(n))), [true, false]);
+    }
+
+    #[test]
     fn a_leaver_with_the_only_copy_is_not_given_up_for_a_new_node_at_its_address() {
-        let is_given_up = |hosts: [&str; 2]| {
+        let is_given_up = |(hosts, n): ([&str; 2], u8)| {
             let site = |host: &str| Site { host: Some(host.into()), ..card(1).site };
             let members = [(1, hosts[0]), (2, hosts[1])]
                 .map(|(node, host)| Member::new(NodeId(node), site(host), 1, 1));
-            let first = Layout::new(1, 1, members.clone().into()).expect("a valid layout");
-            let second = first.next(1, members[..1].into(), Vec::new()).expect("a valid layout");
+            let first = Layout::new(1, n, members.clone().into()).expect("a valid layout");
+            let second = first.next(n, members[..1].into(), Vec::new()).expect("a valid layout");
             let mut bench = Bench::new(2);
             while bench.view.usable(NodeId(2)) {
                 bench.pass(bench.shared.config.gossip_every);
@@ -674,7 +685,10 @@ mod tests {
                 next(NodeId(1), &placement, &Orders::default(), Role::Leads, &bench.view, &|_, _| false);
             next.and_then(Result::ok).is_some_and(|layout| layout.is_lost(NodeId(2)))
         };
-        assert_eq!([["a", "a"], ["a", "b"]].map(is_given_up), [false, true]);
+        assert_eq!(
+            [(["a", "a"], 2), (["a", "b"], 2), (["a", "b"], 1)].map(is_given_up),
+            [false, true, false]
+        );
     }
 
     #[test]

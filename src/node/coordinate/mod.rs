@@ -35,7 +35,7 @@ use crate::node::coordinate::list::Listings;
 use crate::node::coordinate::read::Reads;
 use crate::node::coordinate::register::Registers;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::write::Writes;
+use crate::node::coordinate::write::{Writes, rewrite};
 use crate::node::fact::Fact;
 use crate::node::forwarding::{ClockReading, Deadline, Forwarding};
 use crate::node::message::{Held, Message, key_is_valid};
@@ -129,7 +129,7 @@ impl Coordinator {
         }
         let is_for_home = match is_register {
             true => hops == 0 && self.registers.is_for_home(asker, &request, &way, ctx),
-            false => hops == 0 && is_for_home(&request, route, &consistency),
+            false => hops == 0 && is_for_home(&request, &way, route, &consistency, ctx)?,
         };
         let home = || is_for_home.then(|| choose::home(route, &request.key, &way.tried, ctx)).flatten();
         if let to @ Some(_) = way.insists_on.or_else(home) {
@@ -401,9 +401,21 @@ fn of_registers(asked: &Consistency) -> Consistency {
 /// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
 /// time. Of two concurrent rewrites, one would be lost. A client that waits for less than a majority, or that names
 /// zones, prefers to save the hop.
-fn is_for_home(request: &Request, route: &Route, consistency: &Consistency) -> bool {
-    let counts = matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts));
-    (counts || request.command.is_rewrite()) && consistency.w.is_majority(route.placement.layout().n)
+///
+/// Fails if a rewrite has to [wait for its home](rewrite::awaits_home).
+fn is_for_home(
+    request: &Request,
+    way: &Way,
+    route: &Route,
+    consistency: &Consistency,
+    ctx: &Context,
+) -> Result<bool, Rejection> {
+    let is_majority = consistency.w.is_majority(route.placement.layout().n);
+    if is_majority && request.command.is_rewrite() {
+        let waits = way.tried.is_empty() && rewrite::awaits_home(route.placement.replicas(route.slot), ctx);
+        return if waits { Err(Rejection::Changed) } else { Ok(true) };
+    }
+    Ok(is_majority && matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts)))
 }
 
 /// Returns whether a replica that cannot coordinate a write should itself forward the write to another replica.

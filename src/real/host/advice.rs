@@ -8,6 +8,7 @@ use crate::disk::{Disk, DiskError};
 use crate::node::cluster::notes::Notes;
 use crate::node::identity::{self, IdentityFlaw};
 use crate::node::open::OpenError;
+use crate::ring::history::History;
 use crate::ring::layout::Layout;
 use crate::storage;
 
@@ -31,12 +32,15 @@ pub struct Prospects {
 impl Prospects {
     /// Reads the identity and the layouts. `members` is the number of members in the node's process.
     pub fn of(disk: &mut dyn Disk, members: usize) -> Prospects {
-        let history = Notes::read(disk).ok().and_then(|notes| notes.history);
+        let Notes { history, has_left, .. } = Notes::read(disk).unwrap_or_default();
+        // The other nodes have all the data of a node whose removal is complete, unless it was forced.
+        let is_complete = |history: &History| !history.is_changing() && history.newest().lost().is_empty();
+        let has_handed_over = has_left && history.as_ref().is_some_and(is_complete);
         // While replicas are being added, the new ones may not have the data yet, so every layout in force counts.
         let copies = history.and_then(|history| history.layouts().iter().map(Layout::copies).min());
         let identity = identity::read(disk).ok().flatten().filter(|_| members == 1);
         Prospects {
-            is_replicated: copies.map(|copies| copies > 1),
+            is_replicated: copies.map(|copies| copies > 1 || has_handed_over),
             node: identity.map(|identity| identity.node),
             has_siblings: members > 1,
         }
@@ -88,8 +92,15 @@ impl Prospects {
             rebuild +=
                 ". Put any `member-N` subdirectories back first, because they hold the other members' data";
         }
-        rebuild.extend(self.node.map(|node| {
-            format!(". Set node = \"{node}\" first; otherwise, a majority of the members must approve the replacement")
+        let setting = match self.node {
+            Some(node) => Some(format!("node = \"{node}\"")),
+            None if self.has_siblings => None,
+            None => Some("`node` to the ID that `kvnode cluster status` shows for this address".into()),
+        };
+        rebuild.extend(setting.map(|setting| {
+            format!(
+                ". Set {setting} first; otherwise, a majority of the members must approve the replacement"
+            )
         }));
         match self.is_replicated {
             Some(true) => format!("Other nodes have replicas of the data, so {rebuild}"),

@@ -66,6 +66,17 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
     Ok((plan, is_order.then_some(Input::Order(orders))))
 }
 
+/// Returns whether every known node at `address` is down and outside the layouts. Another cluster may use the address
+/// now, and must not be mistaken for a misconfigured part of this one.
+pub fn is_abandoned(look: Look, address: &str) -> bool {
+    let is_member = |node| look.placement().is_none_or(|placement| placement.member(node).is_some());
+    let members = look.view().members();
+    let mut users = members.iter().filter(|(card, _)| *card.address.0 == *address).peekable();
+    users.peek().is_some()
+        && users.all(|&(card, is_up)| !is_up && !is_member(card.node))
+        && look.config().seeds.iter().all(|seed| *seed.0 != *address)
+}
+
 /// Returns the cluster's members and state, as seen by this node.
 pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Value {
     let placement = look.placement();

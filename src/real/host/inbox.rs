@@ -142,7 +142,7 @@ pub enum Event {
 /// A state that the start or the stop of a node waits for.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
-    /// The node has heard of another member, or there is none.
+    /// The node has heard of another member and has checked its clock, or there is no other member.
     PeerHeard,
     /// No peer is waiting for the outcome of a forwarded write.
     ForwardsEnded,

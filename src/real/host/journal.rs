@@ -106,6 +106,12 @@ fn log_disk(fact: Fact, look: Look) {
             file = look.table_under_repair().map(tracing::field::display),
             "a table is damaged, and `storage.abandon_damage` is set: giving up its damaged keys for good"
         ),
+        Fact::DamageTooLarge if look.placement().is_some_and(|it| it.oldest().layout().copies() == 1) => {
+            warn!(
+                "the damage is too extensive to repair, and no other replica has all the intact keys yet: keep this \
+                 node running until the layout change has ended, and only then replace its data directory"
+            );
+        }
         Fact::DamageTooLarge => warn!(
             "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
              at the same address with an empty one, apart from any `member-N` subdirectories"

@@ -268,6 +268,7 @@ const BUSY: &str =
 fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
     let member = status.members.iter().find(|member| member.node == node);
     let is_awaited = member.is_some_and(|member| member.is_awaited);
+    let has_old_data = !is_awaited && member.is_some_and(|member| member.standing.has_old_data);
     let rival = status.members.iter().find(|other| {
         let has_data = other.slots.is_some() || other.is_awaited;
         let has_address = member.is_some_and(|member| member.address == other.address);
@@ -287,9 +288,14 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
              REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"
         ),
         Order::Join if !look.is_usable(node) => format!("ERR {node} is not up: start it first"),
-        Order::Join if !is_awaited && member.is_some_and(|member| member.standing.has_old_data) => format!(
+        Order::Join if has_old_data && member.is_some_and(|member| member.keeps_hints) => format!(
+            "ERR {node} cannot rejoin with its old data, but still holds writes for other nodes: keep it running \
+             until it has delivered them, and then try again"
+        ),
+        Order::Join if has_old_data => format!(
             "ERR {node} still has data from before its removal, which could resurrect deleted keys: stop it, \
-             empty its data directory, and start it again"
+             move its files aside, and start it again. Leave any `member-N` subdirectories, which belong to other \
+             members"
         ),
         Order::Join if let Some(rival) = rival => format!(
             "ERR {node} has the address of {}, which still counts as up: try again in a few seconds, or correct \

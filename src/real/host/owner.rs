@@ -155,7 +155,7 @@ impl Owner {
             let look = self.node.look();
             self.links.renew_stalled(std::time::Instant::now(), |node| look.reaches(node));
             let is_reached = |milestone| match milestone {
-                Milestone::PeerHeard => !look.knows_no_peer(),
+                Milestone::PeerHeard => !look.awaits_peers(self.clock.now()),
                 Milestone::ForwardsEnded => !look.owes_outcomes() && !self.parked.has_forwards(),
             };
             if let Some((_, signal)) = self.awaited.take_if(|awaited| is_reached(awaited.0)) {
@@ -308,7 +308,9 @@ impl Owner {
             Err(error) => return (Answer::Refused(error), None),
         };
         if matches!(ask, cluster::Ask::Status) {
-            reply["refused_by"] = self.links.refusals.reasons().into_iter().collect();
+            let refusals = self.links.refusals.reasons().into_iter();
+            reply["refused_by"] =
+                refusals.filter(|(address, _)| !cluster::is_abandoned(self.node.look(), address)).collect();
             reply["cannot_connect"] =
                 self.links.refusals.failures(std::time::Instant::now()).into_iter().collect();
             reply["sync_wait_seconds"] = (self.counters.stall.length(now).as_millis() / 1000).into();

@@ -70,6 +70,8 @@ pub enum Verdict {
 pub struct Quarantine {
     /// The directory that has the marker, or `None` if the node is not in quarantine.
     marker: Option<Arc<Directory>>,
+    /// Whether the process has other members, from which a node without a layout may get the restored one.
+    has_siblings: bool,
     /// The addresses whose gossip has been passed to the node.
     cleared: BTreeSet<Address>,
     /// Since when the node has been in contact with its own cluster and no other.
@@ -95,7 +97,7 @@ pub fn mark(folder: &Path, is_whole_cluster: bool) -> io::Result<()> {
 }
 
 impl Quarantine {
-    pub fn open(directory: Arc<Directory>, look: Look) -> io::Result<Quarantine> {
+    pub fn open(directory: Arc<Directory>, has_siblings: bool, look: Look) -> io::Result<Quarantine> {
         let marker = directory.path().join(MARKER);
         if !marker.try_exists()? {
             return Ok(Quarantine::default());
@@ -109,7 +111,7 @@ impl Quarantine {
                  may be unable to vote on strong keys"
             );
         }
-        Ok(Quarantine { marker: Some(directory), waits_under, ..Quarantine::default() })
+        Ok(Quarantine { marker: Some(directory), has_siblings, waits_under, ..Quarantine::default() })
     }
 
     /// Returns whether the node still waits for members that have joined since the backup. A newer layout ends the
@@ -133,8 +135,14 @@ impl Quarantine {
     /// Judges an incoming frame. Call this method only while the quarantine is active.
     pub fn judge(&mut self, from: Sender, message: &Message, look: Look, now: Instant) -> Verdict {
         let Some(own) = look.placement() else {
-            // Without a layout, the node brings no cluster with it.
-            self.lift();
+            // Without a layout, the node brings no cluster with it, unless a sibling supplies one.
+            if !self.has_siblings {
+                self.lift();
+            } else if let Message::Gossip(gossip) | Message::Attested(gossip, _) = message
+                && gossip.sender.card.site.shares_host(&look.config().site)
+            {
+                self.cleared.insert(gossip.sender.card.address.clone());
+            }
             return Verdict::Pass;
         };
         if own.is_of_other_cluster(from.layout) && self.excused != Some(from.layout.founding) {

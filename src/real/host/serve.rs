@@ -15,6 +15,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{Instrument, Span, error_span, info, warn};
 
+use crate::node::identity;
 use crate::real::admin::http::Admin;
 use crate::real::config::NodeConfig;
 use crate::real::host::descriptors::Allowed;
@@ -26,7 +27,7 @@ use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
-use crate::real::host::{clock, descriptors, first_seed, folder, huge_pages, signal};
+use crate::real::host::{clock, descriptors, first_seed, folder, huge_pages, quarantine, signal};
 use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
@@ -226,8 +227,15 @@ async fn open_ports(config: &NodeConfig) -> Result<(Vec<Seat>, Vec<Ports>), Serv
 }
 
 fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, ServeError> {
+    let is_restored = config.of_members().any(|member| member.data.join(quarantine::MARKER).exists());
     let open = |(config, seat): (NodeConfig, &Seat)| {
-        let disk = folder::open(&config.data).map_err(ServeError::Folder)?;
+        let mut disk = folder::open(&config.data).map_err(ServeError::Folder)?;
+        // A new member joins its restored siblings, and would then spread their layouts. A first seed founds a cluster
+        // instead, and could not yield to them from within a quarantine.
+        let is_founder = config.node.seeds.first().is_none_or(|seed| *seed == config.node.address);
+        if is_restored && !is_founder && matches!(identity::read(&mut disk), Ok(None)) {
+            quarantine::mark(&config.data, true)?;
+        }
         Member::open(&config, if config.syncs { disk } else { disk.without_syncs() }, seat)
     };
     let members = config.of_members().zip(seats).map(open).collect::<Result<Vec<_>, _>>()?;
@@ -269,7 +277,8 @@ async fn reach(inbox: &Inbox, milestone: Milestone) {
 }
 
 /// Waits up to half a gossip round until each member has news of its peers. A node that has just started takes all of
-/// them to be up. If it forwarded a write to one that is down, the write's outcome would be unknown.
+/// them to be up. If it forwarded a write to one that is down, the write's outcome would be unknown. With a
+/// wrong clock, it would give the writes of all reconnecting clients wrong expiry times.
 async fn hear_of_peers(inboxes: Vec<Inbox>, gossip_every: Duration) {
     let all = async {
         for inbox in &inboxes {

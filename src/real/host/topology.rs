@@ -24,6 +24,8 @@ pub struct Topology {
     pub members: Vec<ClientEnd>,
     /// The ranges of consecutive slots with the same replicas, in ascending order.
     pub ranges: Vec<SlotRange>,
+    /// The number of slots without a responsive replica. `ranges` cannot show this if a process has several members.
+    pub silent_slots: u32,
 }
 
 /// The address at which clients reach a member.
@@ -78,7 +80,12 @@ impl Topology {
             keep_one_slot(&mut ranges, place);
         }
         let me = own.map_or(status.node, |place| members[place].node);
-        Topology { me, epoch: status.layout, is_cut_off, members, ranges }
+        let is_silent = |run: &Range<u16>| {
+            !look.replicas_of(Slot(run.start)).iter().any(|&node| look.responds(node, now))
+        };
+        let silent = look.placement().into_iter().flat_map(Placement::runs).filter(is_silent);
+        let silent_slots = silent.map(|run| run.len() as u32).sum();
+        Topology { me, epoch: status.layout, is_cut_off, members, ranges, silent_slots }
     }
 
     /// Returns the ranges whose first replica is `member`.

@@ -82,7 +82,10 @@ pub fn advice(found: &Inspection, prospects: Prospects) -> Vec<String> {
     };
     let keys = match prospects.is_replicated {
         Some(true) => "Start the node: it fetches the damaged keys from the other replicas.".into(),
-        Some(false) => format!("The node can start, but it cannot read the damaged keys. {replacement}."),
+        Some(false) => format!(
+            "The node can start, but it cannot read the damaged keys. To give up only those keys, start it with \
+             `storage.abandon_damage = true`. {replacement}."
+        ),
         None => {
             "Start the node: it fetches the damaged keys from the other replicas. If there are none, only \
                  `kvnode restore` can bring those keys back."

@@ -31,6 +31,9 @@ pub struct Clocks {
 impl Clocks {
     /// Records that a node has told `asker` the time.
     pub fn answered(&mut self, world: &World, asker: usize, question: TimeQuestion) {
+        if question == TimeQuestion::unasked() {
+            return;
+        }
         let now = world.hosts()[asker].clock.read(world.now());
         self.slowest_question = self.slowest_question.max(now.mono.since(question.asked()));
     }
@@ -59,9 +62,7 @@ impl Clocks {
 
 /// Returns whether every strong key has replicas on two machines throughout the run.
 fn has_second_machine(scenario: &Scenario) -> bool {
-    let nodes = &scenario.nodes;
-    let is_shared = |at: usize| nodes[..at].iter().any(|other| other.site.shares_host(&nodes[at].site));
-    scenario.fewest_replicas() > 1 && !(0..nodes.len()).any(is_shared)
+    scenario.fewest_replicas() > 1 && !scenario.has_shared_machine()
 }
 
 /// A period in which a node may use a time that is off by up to `by`. All times are in nanoseconds.

@@ -10,6 +10,7 @@ mod reports;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod time;
 
 use std::format;
 use std::string::String;
@@ -133,6 +134,7 @@ impl Endurance {
         let health = Health::of(world);
         let mut failures = self.note_progress(&health);
         failures.extend(health.members().filter_map(|node| reports::false_report(node, &health)));
+        failures.extend(health.members().filter_map(|node| time::wrong_time(node, &health)));
         failures.extend(self.cuts.update(&health).into_iter().chain(self.effort.excess(idle, world)));
         let timeout = world.scenario().nodes[0].consistency.timeout;
         let is_due = |start| start >= self.changed + self.grace && start + timeout < world.now();

@@ -412,6 +412,10 @@ impl Client {
                 return self.draw_command(&format!("p{name}-c{}-{}", self.number, self.doubts), number);
             }
             () if falls_on(mix.shared) => return self.draw_command(&format!("q{name}"), number),
+            () if falls_on(mix.rewrite) => {
+                typed('q');
+                (Kind::Get, None, &[Kind::KeepTtl])
+            }
             () if falls_on(mix.srem) => {
                 typed('s');
                 (Kind::Get, None, &[Kind::Srem])

@@ -15,7 +15,7 @@ pub mod group;
 mod hint_budget;
 pub mod number;
 mod recipients;
-mod rewrite;
+pub mod rewrite;
 pub mod state;
 mod twins;
 

@@ -340,7 +340,11 @@ fn number<V: Value>(
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Result<Option<Numbered>, Rejection> {
-    let seen = seen_by_client(before, request, numbering, ctx)?;
+    let seen = match seen_by_client(before, request, numbering, ctx) {
+        // The client has read the missing data from other replicas, so this node can fetch it too.
+        Err(Rejection::Unseen) if !basis.has_asked() && is_typed(request, before) => return Ok(None),
+        seen => seen?,
+    };
     if seen.as_ref().is_some_and(|seen| !fits(seen, before.clock())) {
         // An honest context adds nothing to a clock that has its writes, and the other replicas may have them.
         return if basis.has_asked() { Err(Rejection::Unseen) } else { Ok(None) };
@@ -539,6 +543,11 @@ fn token(request: &Request) -> Option<&Bytes> {
     }
 }
 
+/// Returns whether the client or this node has seen a value of a convergent type under the key.
+fn is_typed<V: Value>(request: &Request, held: &SiblingsOf<V>) -> bool {
+    token(request).is_some_and(|token| context::is_typed(token)) || held.is_typed()
+}
+
 /// Returns the clock in the request's context token, or `None` if there is no token.
 fn seen_by_client<V: Value>(
     before: &SiblingsOf<V>,
@@ -550,8 +559,7 @@ fn seen_by_client<V: Value>(
     let seen = ctx.open_token(&request.key, token)?;
     // A write that replaces a counter must cover the whole counter. Otherwise, an increment by an actor that the write
     // does not cover would make the counter reappear.
-    let typed = context::is_typed(token) || before.is_typed();
-    if typed && !before.clock().descends(&seen) {
+    if is_typed(request, before) && !before.clock().descends(&seen) {
         return Err(Rejection::Unseen);
     }
     // A later increment carries its actor's whole total, so the count that the client has seen would survive a delete.

@@ -5,6 +5,7 @@
 //! if the key has changed since the client's read. A write through another replica may still be on its way to the home,
 //! so the rewrite also gets an early stamp, which lets that write win.
 
+use crate::base::id::NodeId;
 use crate::base::time::{Duration, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::siblings::{SiblingsOf, Value};
@@ -12,6 +13,15 @@ use crate::node::context::Context;
 
 /// How much earlier a missed write may have begun and still count as concurrent.
 const IN_FLIGHT_MAX: Duration = Duration::from_millis(50);
+/// How long rewrites wait for a silent home.
+pub const HICCUP_MAX: Duration = Duration::from_millis(100);
+
+/// Returns whether a rewrite should start over because the first of its key's `replicas` has only just fallen silent.
+/// That node is probably waiting for a sync and still coordinating, so a second coordinator would lose a change.
+pub fn awaits_home(replicas: &[NodeId], ctx: &Context) -> bool {
+    let silent_for = |&home| ctx.responses.silent_for(home, ctx.view.generation(home), ctx.now.mono);
+    replicas.first().and_then(silent_for).is_some_and(|span| span < HICCUP_MAX)
+}
 
 /// Returns whether `held` contains a write that the client has not `seen`. A new expiry time for an existing value does
 /// not count, because the rewrite keeps it.

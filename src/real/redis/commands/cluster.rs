@@ -158,6 +158,7 @@ fn info(all: &Topology) -> String {
     let assigned = count(&|_| true);
     let responds = |&place: &usize| !all.is_cut_off && all.members[place].responds;
     let served = count(&|range| range.replicas.first().is_some_and(responds));
+    let served = served.min(u32::from(SLOTS).saturating_sub(all.silent_slots));
     let state = if served == u32::from(SLOTS) { "ok" } else { "fail" };
     let leaders = (0..all.members.len()).filter(|&place| all.led_by(place).next().is_some());
     let lines = [
@@ -184,5 +185,16 @@ mod tests {
         let ranges = Vec::from([SlotRange { first: 0, last: SLOTS - 1, replicas: Vec::from([0]) }]);
         let shown = info(&Topology { members: [1, 2].map(end).into(), ranges, ..Topology::default() });
         assert!(shown.contains("cluster_known_nodes:2\r\ncluster_size:1\r\n"), "{shown}");
+    }
+
+    #[test]
+    fn a_responsive_process_does_not_hide_the_slots_of_its_silent_member() {
+        let end = ClientEnd { node: NodeId(1), host: "host".into(), port: 6379, responds: true };
+        let ranges = Vec::from([SlotRange { first: 0, last: SLOTS - 1, replicas: Vec::from([0]) }]);
+        let shown = info(&Topology { members: [end].into(), ranges, silent_slots: 7, ..Topology::default() });
+        assert!(
+            shown.contains("cluster_state:fail") && shown.contains("cluster_slots_fail:7\r\n"),
+            "{shown}"
+        );
     }
 }

@@ -4,6 +4,7 @@ use std::borrow::ToOwned;
 use std::collections::HashSet;
 use std::format;
 use std::string::{String, ToString};
+use std::time::Instant;
 use std::vec;
 
 use crate::base::bytes::Bytes;
@@ -216,16 +217,18 @@ fn modify(
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];
     Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let mut attempts = Attempts::new(node.timeout());
+        let mut attempts = Attempts::new(Instant::now() + node.timeout());
         for _ in 0..ATTEMPTS {
             let node = &node.for_step();
             let held = node.read(&key).await?;
-            let (context, expiry) = (Some(held.context.clone()), attempts.next_expiry(expiry, &held));
+            let (context, expiry) =
+                (Some(held.context.clone()), attempts.next_expiry(expiry, &held, Instant::now()));
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
             if node.write_if(&key, Command::Put { value, context, expiry }).await?.is_some() {
                 return Ok(reply);
             }
+            attempts.pause().await;
         }
         Err(BUSY.to_owned())
     }))

@@ -89,7 +89,7 @@ pub fn status(reply: &Value) -> String {
 /// The members still need the data of a node that is leaving, so its directory must not be emptied yet.
 fn rejoining(members: &[Value]) -> &'static str {
     let mut former = members.iter().filter(|it| it["slots"].is_null() && it["awaited"] != true);
-    if !former.any(|it| it["old_data"] == true && it["join"] != "spare") {
+    if !former.any(|it| it["old_data"] == true && it["join"] != "spare" && it["keeps_hints"] != true) {
         return "";
     }
     "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`;\n\

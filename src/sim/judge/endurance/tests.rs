@@ -50,6 +50,15 @@ fn a_status_must_not_invent_a_fault() {
 }
 
 #[test]
+fn a_member_must_follow_the_right_clocks_of_a_majority() {
+    let slow = "{ clock = { at = '1s', node = 'n4', offset = '-10m' } }";
+    let text = SCENARIO.replace("'8s'", "'4s'").replace("fault = [", &format!("fault = [{slow}, "));
+    assert_eq!(kinds(simulation(&text)), [""; 0]);
+    let cut_first = text.replace("at = '1s', node", "at = '3s', node");
+    assert!(kinds(with_hidden_cut(&cut_first)).contains(&"wrong-time"));
+}
+
+#[test]
 fn a_run_that_ends_before_the_nodes_have_adapted_proves_nothing() {
     assert_eq!(kinds(simulation(&SCENARIO.replace("'4s'", "'20s'"))), [NOT_MEASURED]);
 }

@@ -11,7 +11,7 @@ use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::coordinate::answer::Asker;
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
-use crate::node::request::{Command, Outcome, Rejection};
+use crate::node::request::{Command, Expiry, Outcome, Rejection};
 use crate::quorum::tally::Level;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -33,7 +33,7 @@ pub fn sent(it: &Transcript, node: &Subject) -> Option<Finding> {
     let needs_hints = it.is_plain() || it.edit().is_some_and(Edit::counts);
     let finding =
         if needs_hints { reads::asks_keepers(it, first, node) } else { keeps_stamp(it, written, node) };
-    finding.or_else(|| {
+    finding.or_else(|| replaces_all(it, written, node)).or_else(|| {
         let late = it.queries().next().and_then(|_| is_timely(it, node));
         late.or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited(written))
     })
@@ -66,6 +66,14 @@ fn keeps_stamp(it: &Transcript, written: &Siblings, node: &Subject) -> Option<Fi
     // A faulty clock may give several writes the same stamp.
     (has_context && written.versions().iter().any(is_fresh) && !node.may_suffer(FaultKind::Clock))
         .then(|| node.finding("write-altered", Some(&it.key), &deed()))
+}
+
+/// Checks that a rewrite has missed no value that its coordinator holds.
+fn replaces_all(it: &Transcript, written: &Siblings, node: &Subject) -> Option<Finding> {
+    let is_rewrite = matches!(it.command()?, Command::Put { context: Some(_), expiry: Expiry::Keep, .. });
+    let deed = || format!("applied a rewrite to {:?}, although the key had changed since the read", it.key);
+    (is_rewrite && !it.is_retry && written.versions().len() > 1)
+        .then(|| node.finding("rewrite-outdated", Some(&it.key), &deed()))
 }
 
 /// Checks that no round of a write begins after its deadline, when it could undo the client's later writes.

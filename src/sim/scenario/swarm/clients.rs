@@ -75,7 +75,8 @@ pub fn draw_commands(draft: &mut Draft, duration: Duration) {
     }
     let (clients, operations) = (log(draws, 2, 12), log(draws, 200, 1_500));
     let think = duration.saturating_mul(2 * clients).divided(operations).min(Duration::from_secs(60));
-    let mix = [("own", log(draws, 10, 60)), ("shared", draws.below(20))];
+    let rewrites = draft.stream("clients", "rewrites", 0).below(40).saturating_sub(20);
+    let mix = [("own", log(draws, 10, 60)), ("shared", draws.below(20)), ("rewrite", rewrites)];
     let settings = [
         ("start", span(duration.divided(10))),
         ("count", number(clients)),

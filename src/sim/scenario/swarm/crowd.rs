@@ -39,6 +39,8 @@ pub fn draw(draft: &mut Draft) {
     let founders = founders.and_then(Value::as_integer).unwrap_or(1).max(1) as u64;
     draft.suggest(&format!("limits = {{ grouped_bytes = 0, edits_in_flight = {} }}", 1 + draws.below(2)));
     let (mix, lasts) = (pick(draws, &MIXES), log(draws, 32, 255));
+    let rewrites = percent(&mut draft.stream("clients", "rewrites", 1), 50) && mix.contains("shared");
+    let mix = if rewrites { format!("{mix}, rewrite = 2") } else { mix.into() };
     let faults: Vec<u64> = draft.fault_starts().into_iter().filter(|at| (FORMED..end).contains(at)).collect();
     let fault = draws.pick(&faults).copied().unwrap_or(end / 2);
     for start in [end / 4, fault.saturating_sub(draws.below(lasts))] {

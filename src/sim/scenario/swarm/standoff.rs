@@ -66,11 +66,30 @@ pub fn draw(draft: &mut Draft) {
         draws.shuffle(&mut names);
         faults.push(incident(&names, round, draws));
     }
+    if founders > n.max(3) {
+        draw_former_member(draft, founders, round);
+    }
     for (kind, details) in faults {
         draft.push(
             "fault",
             &format!("{kind} = {{ at = '{}ms', {details} }}", 10 * round + draws.below(10 * round)),
         );
+    }
+}
+
+/// For some seeds, lets the last founder leave and stop before a clock jumps. Its peers remember it for a long time.
+fn draw_former_member(draft: &mut Draft, founders: u64, round: u64) {
+    let draws = &mut draft.stream("standoff", "former member", 0);
+    if !percent(draws, 20) {
+        return;
+    }
+    let (victim, offset) = (1 + draws.below(founders - 1), pick(draws, &["+10m", "-10m"]));
+    for (kind, at, details) in [
+        ("leave", 7, format!("node = 'n{founders}'")),
+        ("stop", 25, format!("node = 'n{founders}'")),
+        ("clock", 35, format!("node = 'n{victim}', offset = '{offset}'")),
+    ] {
+        draft.push("fault", &format!("{kind} = {{ at = '{}ms', {details} }}", at * round));
     }
 }
 

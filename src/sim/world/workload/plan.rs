@@ -161,11 +161,14 @@ pub struct Mix {
     pub own: u32,
     /// Like `own`, but all clients use the same keys.
     pub shared: u32,
+    /// A get, followed by a put that has the returned context and keeps the expiry time, as `APPEND` sends it. Uses the
+    /// same keys as `shared`.
+    pub rewrite: u32,
 }
 
 impl Mix {
     /// Returns the name and weight of each action.
-    pub fn weights(&self) -> [(&'static str, u32); 18] {
+    pub fn weights(&self) -> [(&'static str, u32); 19] {
         [
             ("get", self.get),
             ("update", self.update),
@@ -185,6 +188,7 @@ impl Mix {
             ("lease", self.lease),
             ("own", self.own),
             ("shared", self.shared),
+            ("rewrite", self.rewrite),
         ]
     }
 

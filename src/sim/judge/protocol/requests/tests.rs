@@ -134,6 +134,16 @@ fn a_plain_write_must_reflect_its_request_and_the_reports() {
 }
 
 #[test]
+fn a_rewrite_must_replace_every_value_of_its_coordinator() {
+    let distortions: [Distortion; 1] = [("rewrite-outdated", |seen| {
+        if let Observation::Sent { message: Message::Store { siblings, .. }, .. } = seen {
+            std::sync::Arc::make_mut(siblings).merge(&foreign());
+        }
+    })];
+    assert_found("nodes = 3", "mix = { rewrite = 1 }", "", &distortions);
+}
+
+#[test]
 fn a_strict_increment_must_catch_up_in_time_and_keep_all_totals() {
     let distortions: [Distortion; 3] = [
         ("edited-a-stale-copy", hide_copies),
