@@ -148,7 +148,8 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
 /// then free to stop. If changes overlap, the other members may also have ended only the first one.
 pub fn awaits_silent_node(placement: &Placement, view: &ClusterView) -> bool {
     let has_stopped = |node| is_awaited(node, placement) && !view.usable(node);
-    let has_new_disk = |node| view.card(node).map(|it| it.birth) != placement.member(node).map(|it| it.birth);
+    let has_new_disk =
+        |node| view.card(node).zip(placement.member(node)).is_some_and(|(card, it)| card.birth != it.birth);
     let is_unreported =
         |node| (view.is_down(node) || has_new_disk(node)) && view.standing(node).whole != placement.id();
     placement.history().is_changing()
@@ -660,6 +661,21 @@ mod tests {
         let members = || [1, 2].map(|node| Member::new(NodeId(node), card(1).site, 1, node)).into();
         let placement = |n| Placement::of(&Layout::new(1, n, members()).expect("a valid layout"));
         assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &placement(n))), [true, false]);
+    }
+
+    #[test]
+    fn a_node_asks_whether_a_change_has_ended_once_its_leaver_has_stopped() {
+        let mut bench = Bench::new(2);
+        let first = bench.placement.layout().clone();
+        let second = first.next(first.n, first.members()[..1].into(), Vec::new()).expect("a valid layout");
+        let history = History::from(first).followed_by(second).expect("there is room");
+        let placement = Placement::during(&history, None).expect("a placement");
+        assert!(!awaits_silent_node(&placement, &bench.view));
+        while bench.view.usable(NodeId(2)) {
+            bench.pass(bench.shared.config.gossip_every);
+            bench.view.beat(bench.now.mono);
+        }
+        assert!(awaits_silent_node(&placement, &bench.view));
     }
 
     #[test]
