@@ -332,6 +332,7 @@ impl ClusterView {
         self.card(node).map(|card| card.generation)
     }
 
+    /// Returns the card of another node. The result is `None` for this node itself.
     pub fn card(&self, node: NodeId) -> Option<&Card> {
         self.members.get(node).map(|member| &member.card)
     }

@@ -237,7 +237,8 @@ impl<'a> Context<'a> {
 
     /// Records that `node` failed to respond in time to a request sent at `asked`.
     pub fn note_absent(&mut self, node: NodeId, asked: Instant) -> Absence {
-        if self.queueing() > self.now.mono.since(asked) && !self.is_in_doubt(node) {
+        // A stand-in may be waiting for its own disk. No reply would end that silence.
+        if node == self.me() || self.queueing() > self.now.mono.since(asked) && !self.is_in_doubt(node) {
             return Absence::Late;
         }
         let retry = self.retry_silent();
@@ -518,5 +519,25 @@ impl OpNumbers {
         let op = OpId(self.0);
         self.0 += 1;
         op
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::{Bench, ME};
+
+    #[test]
+    fn a_node_never_takes_itself_for_silent() {
+        let mut bench = Bench::new(3);
+        let asked = bench.now.mono;
+        bench.pass(Duration::from_millis(300));
+        bench.act(|_, ctx| {
+            let is_doubted = |node| {
+                ctx.note_absent(node, asked);
+                ctx.is_in_doubt(node)
+            };
+            assert_eq!([ME, NodeId(2)].map(is_doubted), [false, true]);
+        });
     }
 }

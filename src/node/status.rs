@@ -230,8 +230,9 @@ impl Look<'_> {
     fn may_be_empty(self, node: NodeId, placement: &Placement) -> bool {
         let view = self.cluster.view();
         let mut listed = placement.history().layouts().iter().filter_map(|layout| layout.member(node));
+        let own = Some(&view.own_news().card).filter(|card| card.node == node);
         view.standing(node).whole.version == 0
-            && view.card(node).is_some_and(|card| listed.any(|member| member.birth != card.birth))
+            && own.or(view.card(node)).is_some_and(|card| listed.any(|member| member.birth != card.birth))
     }
 
     fn mean_load(self) -> Load {

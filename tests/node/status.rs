@@ -369,6 +369,23 @@ fn a_wiped_replica_counts_as_a_copy_only_once_it_has_its_data_back() {
 }
 
 #[test]
+fn a_wiped_node_does_not_count_its_own_disk_during_a_change() {
+    let mut table = Table::new(4);
+    table.fill(5, "v");
+    let config = table.crash(1);
+    table.advance(A_WHILE);
+    table.step(2, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(A_WHILE);
+    table.disks.insert(1, SimDisk::new());
+    // The node cannot finish without all other replicas.
+    table.cut.insert((3, 1));
+    table.boot(config).expect("an empty disk");
+    table.advance(A_WHILE);
+    let [own, other] = [1, 2].map(|node| table.nodes[&node].look().status().slots_short);
+    assert!(own > 0 && own == other, "{own}, {other}: {}", status(&table).1);
+}
+
+#[test]
 fn the_status_names_a_departed_node_whose_data_is_missing() {
     let mut table = Table::new(4);
     table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
