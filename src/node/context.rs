@@ -535,7 +535,7 @@ mod tests {
         bench.act(|_, ctx| {
             let is_doubted = |node| {
                 ctx.note_absent(node, asked);
-                ctx.is_in_doubt(node)
+                ctx.responses.is_in_doubt(node, ctx.view.generation(node))
             };
             assert_eq!([ME, NodeId(2)].map(is_doubted), [false, true]);
         });

@@ -74,12 +74,24 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
                 waits_for = %look.sweep_waits_for().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
                 "deleted keys have not been swept for a day or more: see `kvnode cluster status`"
             ),
-            Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => info!(
-                generation,
-                "the data directory is new or outdated: rebuilding this node's data from its peers"
-            ),
+            Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => log_rebuild(generation, look),
             _ => log_disk(*fact, look),
         }
+    }
+}
+
+fn log_rebuild(generation: u32, look: Look) {
+    if look.placement().map_or(look.config().n, |placement| placement.layout().n) == 1 {
+        error!(
+            generation,
+            "the data directory is new or outdated, and with N = 1, no other node has its keys: if a volume is \
+             missing, stop this node at once, because putting it back loses the writes that arrive meanwhile"
+        );
+    } else {
+        info!(
+            generation,
+            "the data directory is new or outdated: rebuilding this node's data from its peers"
+        );
     }
 }
 

@@ -102,7 +102,8 @@ impl fmt::Display for Ended {
             Ended::Halted(Halt::Superseded | Halt::Duplicate) => f.write_str(
                 "another process is running as this node, so this process has stopped. If this one is the original \
                  or is meant to replace it, keep its data directory and stop the other process first. To run both, \
-                 start the copy with an empty data directory and its own `node` setting",
+                 start the copy with an empty data directory and its own `node` setting. With N = 1, only the \
+                 original has all its keys, so a copy must not replace it",
             ),
             Ended::Misplaced => f.write_str(quarantine::ADVICE),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),

@@ -156,8 +156,9 @@ fn check_has_peers(backup: &Path) -> io::Result<()> {
     let what = "the backup was taken while this node was the whole cluster. If other nodes have joined since, \
                 restoring it can erase their newer data: start this node with an empty directory instead. If there \
                 are no other nodes, or you have emptied their directories, pass `--whole-cluster`. With \
-                N = 1, the other nodes lack this node's keys: keep them running and able to reach it, pass \
-                `--whole-cluster`, and keep clients away until `kvnode cluster status` lists all members";
+                N = 1, the other nodes lack this node's keys: keep them running, pass `--whole-cluster`, and FIRST \
+                set `join = \"manual\"` on this node. Keep that setting, and keep clients away from this node, until \
+                its `kvnode cluster status` lists all members";
     Err(error(ErrorKind::InvalidInput, backup, what))
 }
 

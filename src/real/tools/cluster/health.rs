@@ -71,7 +71,7 @@ pub fn full_disks(members: &[Value]) -> String {
         Some(format!("WARNING: no disk space for new writes on {}: {advice}\n", spaced(&nodes.collect())?))
     };
     let advice = [
-        (true, "delete keys, free up space or add nodes"),
+        (true, "delete keys, free up space or add nodes (which helps only once there are more than N)"),
         (false, "free up space, or stop any node that has finished leaving"),
     ];
     advice.into_iter().filter_map(warning).collect()
