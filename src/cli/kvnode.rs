@@ -8,12 +8,14 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::string::String;
+use std::sync::Arc;
 use std::vec::Vec;
 use std::{env, eprintln, format, io};
 
 use clap::{Args, Parser, Subcommand};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -22,6 +24,7 @@ use crate::cli::kvnode::cluster::Cluster;
 use crate::cli::kvnode::settings::{Given, Question, Settings, host};
 use crate::cli::{BAD_INPUT, conclude};
 use crate::real::config;
+use crate::real::host::log::LogWriter;
 use crate::real::host::{serve, signal};
 use crate::real::peers::secret::Secret;
 use crate::real::tools::backup;
@@ -195,13 +198,23 @@ fn log_filter(text: &str) -> Result<Targets, String> {
     })
 }
 
+/// Returns the destination of log lines. Only a node must keep working while standard error is blocked.
+fn log_sink(command: &Command) -> BoxMakeWriter {
+    match matches!(command, Command::Serve(_)).then(|| LogWriter::spawn(io::stderr())) {
+        Some(Ok(writer)) => BoxMakeWriter::new(Arc::new(writer)),
+        // A node that cannot start a thread is about to report that error anyway.
+        None | Some(Err(_)) => BoxMakeWriter::new(io::stderr),
+    }
+}
+
 /// Runs `kvnode` with the process's command-line arguments.
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let typed = Typed::parse();
     match log_filter(&env::var(config::environment::LOG).unwrap_or_default()) {
         Ok(filter) => {
-            let lines = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
+            let lines =
+                fmt::layer().with_writer(log_sink(&typed.command)).with_ansi(io::stderr().is_terminal());
             // Reporting a failed write would panic once the terminal has been closed.
             let lines = lines.log_internal_errors(false);
             tracing_subscriber::registry().with(filter).with(lines).init();

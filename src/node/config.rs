@@ -79,8 +79,8 @@ pub struct Config {
     /// The interval at which this node scrubs one of its tables to detect corruption in data that is never read. At one
     /// 8 MB table per minute, scrubbing 100 GB takes about nine days.
     pub scrub_every: Duration,
-    /// Whether the node gives up damaged data of which it is the only replica, so that the keys can be written again.
-    /// An older value may take the place of a lost value or delete.
+    /// Whether the node gives up damaged or missing data of which it is the only replica, so that the keys can be
+    /// written again. An older value may take the place of a lost value or delete.
     pub abandon_damage: bool,
     /// The minimum interval between sweeps, which remove the tombstones of deleted keys. Tombstones are retained for at
     /// least this long, because a client may retry an older write. Zero disables sweeps. The setting must be the same

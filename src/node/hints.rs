@@ -31,6 +31,7 @@ use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, keyspace, note_error};
 use crate::quorum::write::Ack;
 use crate::repair::hint::{HintIndex, LASTING, TargetHints};
+use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, ReadError, Suspect};
@@ -199,17 +200,32 @@ impl Hints {
         }
     }
 
-    /// Returns a page of keys for which this node keeps hints. The entries also reflect this node's own data, so
-    /// there is no page if that data is unreadable.
+    /// Returns a page of keys for which this node keeps hints or has just [delivered](Delivered) them. The entries also
+    /// reflect this node's own data, so there is no page if that data is unreadable.
     pub fn list(&self, range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Option<KeyPage> {
+        let (from, to, max) = (&range.from, &(range.to, Bytes::default()), range.max.into());
+        let kept = self.page(&mut self.index.places(from, to), max, replica, ctx)?;
+        Some(kept.merge(self.page(&mut self.delivered.places(from, to), max, replica, ctx)?, max))
+    }
+
+    fn page(
+        &self,
+        places: &mut dyn Iterator<Item = &Place>,
+        max: usize,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<KeyPage> {
         let mut page = KeyPage { entries: Vec::new(), next: None };
         let mut bytes = 0;
-        for place in self.index.places(&range.from, &(range.to, Bytes::default())) {
-            if page.entries.len() >= range.max.into() || bytes >= READ_MAX {
+        for place in places {
+            if page.entries.len() >= max || bytes >= READ_MAX {
                 page.next = Some(place.clone());
                 break;
             }
             let mut siblings = self.kept_of(&place.1, replica, ctx).unwrap_or_default();
+            if let Some(delivered) = self.delivered.get(&place.1, ctx) {
+                siblings.merge(delivered);
+            }
             // An entry for an unreadable hint would look like a delete.
             if siblings.is_empty() {
                 continue;

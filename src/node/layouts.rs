@@ -8,6 +8,7 @@ use crate::disk::{Disk, DiskError};
 use crate::member::gossip::{Standing, TransferProgress};
 use crate::node::cluster::decide::Messages;
 use crate::node::cluster::decision::{Decision, DecisionStep};
+use crate::node::cluster::plan::has_only_copy;
 use crate::node::cluster::{Adopted, Cluster};
 use crate::node::context::Shared;
 use crate::node::fact::Fact;
@@ -15,6 +16,7 @@ use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
+use crate::node::outbox::Halt;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, promises};
 use crate::node::timer::Timer;
@@ -25,6 +27,24 @@ use crate::ring::placement::Placement;
 
 /// The number of times per gossip round that a node checks the progress of a layout change.
 const LOOKS: u64 = 16;
+
+/// Handles the layouts that `from` has sent.
+pub fn on_layouts(
+    from: NodeId,
+    history: &History,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> Result<(), Halt> {
+    if cluster.is_hearsay(from, history) {
+        return Ok(());
+    }
+    if lacks_only_copy(history, shared, cluster) {
+        return Err(Halt::DataMissing);
+    }
+    Ok(adopt(history, shared, cluster, at, env)?)
+}
 
 /// Adopts the layouts in `history` if any are new to this node.
 pub fn adopt(
@@ -86,6 +106,21 @@ pub fn adopt(
         remove_surplus(shared, cluster, at, env)?;
     }
     Ok(())
+}
+
+/// Returns whether `history` lists this node with an earlier disk whose keys no other member can supply. The volume may
+/// merely be unmounted. A node that adopted the layouts would report those keys as missing, and would acknowledge
+/// writes that vanish when the volume comes back. The layout of a lone founder is [ignored](Cluster::ignores) instead.
+fn lacks_only_copy(history: &History, shared: &Shared, cluster: &Cluster) -> bool {
+    let identity = &shared.identity;
+    // A first seed may have founded a second cluster, in which its new disk counts as complete.
+    let is_new = cluster.placement().is_none() && identity.loss().is_some() || cluster.yields_to(history);
+    is_new
+        && has_only_copy(identity.node, history)
+        && !identity.is_known_to(&history.layouts()[0])
+        && !history.newest().is_lost(identity.node)
+        && history.lone_founder().is_none()
+        && !shared.config.abandon_damage
 }
 
 /// Adapts the mechanisms to the layouts that have replaced those of `before`.

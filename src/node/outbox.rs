@@ -75,6 +75,8 @@ pub enum Halt {
     Superseded,
     /// Another process has replied under this node's identity from [another address](crate::node::duplicate).
     Duplicate,
+    /// The disk is new, and the one that it replaces has the only copy of this node's keys.
+    DataMissing,
 }
 
 impl From<DiskError> for Halt {

@@ -370,7 +370,7 @@ impl fmt::Display for Rejection {
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
             Rejection::DiskFull => f.write_str(
-                "a disk is full (`kvnode cluster status` shows where); delete keys, free up space or add nodes",
+                "a disk is full (`kvnode cluster status` shows where); delete keys or free up space",
             ),
         }
     }

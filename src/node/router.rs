@@ -137,9 +137,9 @@ impl Node {
             Message::TimeWanted(question) => self.act(env, |_, ctx| ctx.tell_time(from, question)),
             Message::Time(question, wall) => self.act(env, |at, ctx| at.on_time(from, question, wall, ctx)),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
-            Message::Layouts(history) if self.cluster.is_hearsay(from, &history) => {}
-            Message::Layouts(history) => self
-                .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),
+            Message::Layouts(history) => self.follow(env, |shared, cluster, at, env| {
+                layouts::on_layouts(from, &history, shared, cluster, at, env)
+            }),
             Message::Decision(decision) => self.follow(env, |shared, cluster, at, env| {
                 layouts::on_decision(from, *decision, shared, cluster, at, env)
             }),
@@ -202,7 +202,7 @@ impl Node {
     /// Halts the node permanently. The outcomes of in-flight writes are reported as unknown, because the node may no
     /// longer be able to tell which data is durable.
     fn halt(&mut self, why: Halt, env: &mut Env) {
-        if why == Halt::Duplicate {
+        if matches!(why, Halt::Duplicate | Halt::DataMissing) {
             self.close(env);
             env.out.halt.get_or_insert(why);
             return;

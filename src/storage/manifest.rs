@@ -165,14 +165,19 @@ impl Manifest {
             disk.append(*temp, bytes)?;
             disk.sync(SyncTarget::File(*temp))
         });
-        if written == Err(DiskError::Full) {
+        // A rename can need space too, and nothing has changed until the first one succeeds.
+        let mut renames = files.iter().map(|&(temp, file, _)| (temp, file));
+        let begun =
+            written.and_then(|()| renames.next().map_or(Ok(()), |(temp, file)| disk.publish(temp, file)));
+        if begun == Err(DiskError::Full) {
             // A file that cannot be removed now is removed when the store is next opened.
             files.iter().for_each(|&(temp, ..)| disk.remove(temp).unwrap_or(()));
             return Ok(false);
         }
-        written?;
+        begun?;
         *self = next;
-        for &(temp, file, _) in files {
+        disk.sync(SyncTarget::Directory)?;
+        for (temp, file) in renames {
             disk.publish(temp, file)?;
             disk.sync(SyncTarget::Directory)?;
         }

@@ -17,6 +17,7 @@ use crate::history::History;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
     Append,
+    Publish,
     Read,
     Sync,
 }
@@ -39,11 +40,13 @@ struct Failing {
     failed: u32,
     /// The targets of all successful syncs, in order.
     synced: Vec<SyncTarget>,
+    /// A file that is damaged on the device but intact in the cache, and whether it has been evicted.
+    rotten: Option<(FileName, bool)>,
 }
 
 impl Failing {
     fn new(disk: RealDisk) -> Failing {
-        Failing { disk, failure: None, failed: 0, synced: Vec::new() }
+        Failing { disk, failure: None, failed: 0, synced: Vec::new(), rotten: None }
     }
 
     fn check(&mut self, what: What) -> Result<(), DiskError> {
@@ -66,7 +69,15 @@ impl Failing {
 impl Disk for Failing {
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
         self.check(What::Read)?;
-        self.disk.read_at(file, offset, buffer)
+        let read = self.disk.read_at(file, offset, buffer)?;
+        if self.rotten == Some((file, true)) {
+            buffer.iter_mut().for_each(|byte| *byte ^= 1);
+        }
+        Ok(read)
+    }
+
+    fn evict(&mut self, file: FileName) {
+        self.rotten.iter_mut().for_each(|(rotten, is_evicted)| *is_evicted |= *rotten == file);
     }
 
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
@@ -86,6 +97,8 @@ impl Disk for Failing {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
+        self.check(What::Publish)?;
+        self.rotten.take_if(|(rotten, _)| *rotten == to);
         self.disk.publish(from, to)
     }
 
@@ -182,6 +195,39 @@ fn a_recovery_survives_a_sync_that_reports_a_full_disk() {
             return assert!(after > 4);
         }
     }
+}
+
+/// Returns a store that has one durable key in its log.
+fn with_one_key(real: &mut Real) -> Store<Failing> {
+    let mut store = Store::must_open(config(), Failing::new(real.make().without_syncs()));
+    store.put("key", Some("value"));
+    store.pump().expect("the disk works");
+    store
+}
+
+#[test]
+fn a_clean_stop_replaces_a_file_whose_damage_the_cache_hides() {
+    for kind in [FileKind::Wal, FileKind::Manifest] {
+        let mut real = Real::new();
+        let mut store = with_one_key(&mut real);
+        let file = store.disk.list().into_iter().flatten().find(|file| file.kind == kind).expect("it exists");
+        store.disk.rotten = Some((file, false));
+        store.engine.shorten_log(&mut store.disk).expect("the disk works");
+        store.engine.close(&mut store.disk).expect("the disk works");
+        let mut disk = Failing::new(real.reopen(store.disk.disk).without_syncs());
+        disk.rotten = store.disk.rotten.map(|(file, _)| (file, true));
+        assert_eq!(Store::must_open(config(), disk).get("key").as_deref(), Some("value"), "{file}");
+    }
+}
+
+#[test]
+fn a_stop_is_clean_even_if_the_disk_has_no_room_for_a_rename() {
+    let mut real = Real::new();
+    let mut store = with_one_key(&mut real);
+    store.disk.failure = Some(Failure { what: What::Publish, after: 0, times: 9, error: DiskError::Full });
+    store.engine.close(&mut store.disk).expect("all writes are durable");
+    assert!(store.disk.failed > 0);
+    assert_eq!(restart(&mut real, store).get("key").as_deref(), Some("value"));
 }
 
 /// An fsync call fails, and the process exits. The next process reads the unsynced writes from cached pages that the

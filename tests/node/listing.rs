@@ -4,14 +4,16 @@ use std::assert_matches;
 use std::collections::BTreeSet;
 
 use kvsim::base::bytes::Bytes;
-use kvsim::base::id::{ClientTag, NodeId, Slot};
+use kvsim::base::id::{ClientTag, NodeId, OpId, Slot};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::part::{Holds, Kind};
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
-use kvsim::node::listing::Listed;
+use kvsim::node::listing::{ListRange, Listed};
+use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Options, Outcome, Rejection, Request};
+use kvsim::ring::token::slot_of;
 
 use crate::table::{Table, edit};
 
@@ -107,6 +109,28 @@ fn a_listing_includes_hinted_writes() {
     for max in [1, 10] {
         assert_eq!(list(&mut table, others[0], max).0, [("{key}new".to_string(), Holds::Plain)]);
     }
+}
+
+/// The replicas may have replied to the same listing just before they received the hint.
+#[test]
+fn a_keeper_lists_a_hint_that_it_has_just_delivered() {
+    let mut table = Table::new(7);
+    let (replicas, others) = table.replicas("k");
+    table.partition(&others[1..]);
+    table.advance(Duration::from_secs(8));
+    table.put(others[1], "k", "v").expect("written by stand-ins");
+    table.heal();
+    while replicas.iter().any(|&replica| table.peek(replica, "k").is_empty()) {
+        table.advance(Duration::from_millis(10));
+    }
+    table.advance(Duration::from_millis(100));
+    let keeper = table.nodes[&others[1]].look().status();
+    assert_eq!(keeper.hints, 0);
+    let (from, slot) = (table.nodes[&others[0]].sender(), slot_of(b"k"));
+    let range = ListRange { from: (slot, Bytes::default()), to: Slot(slot.0 + 1), max: 9 }.into();
+    table.step(others[1], Input::Peer { from, message: Message::List { op: OpId(1), range } });
+    let Message::Listed { page: Some(page), .. } = table.intercept().1 else { panic!("no page") };
+    assert_eq!(Vec::from_iter(page.entries.iter().map(|entry| entry.holds)), [Some(Holds::Plain)]);
 }
 
 /// One replica is dead. Another is healthy, but the coordinator considers it silent.

@@ -50,6 +50,18 @@ fn only_one_of_several_concurrent_rewrites_succeeds() {
 }
 
 #[test]
+fn a_majority_of_the_existing_replicas_protects_rewrites_even_if_n_is_higher() {
+    let mut table = Table::with(3, |config| (config.n, config.consistency.w) = (5, Level::Count(2)));
+    table.put(1, KEY, "5").expect("written");
+    table.advance(Duration::from_millis(10));
+    let context = table.get(1, KEY).1;
+    let tags = [1, 2, 3].map(|node| table.ask(node, rewrite("6", &context)));
+    table.deliver();
+    let is_written = |tag: &&u64| matches!(table.replies[*tag], Outcome::Written { .. });
+    assert_eq!(tags.iter().filter(is_written).count(), 1);
+}
+
+#[test]
 fn a_rewrite_does_not_undo_an_earlier_write_that_is_still_in_flight() {
     let until = Some(WallTime(u64::MAX / 2));
     for (write, expected) in [

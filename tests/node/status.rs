@@ -193,6 +193,27 @@ fn a_change_is_refused_if_it_would_leave_keys_without_a_responsive_majority() {
 }
 
 #[test]
+fn a_change_is_refused_if_it_would_make_keys_depend_on_a_full_disk() {
+    let mut table = Table::new(3);
+    let disk = table.disks.get_mut(&3).expect("a disk");
+    disk.set_capacity(Some(disk.used() + 100));
+    table.fill(20, &noise(5_000, 1));
+    table.advance(A_WHILE);
+    for change in [Change::Member(Order::Leave, "n2".into()), Change::Replicas(2)] {
+        let error = refusal(&table, change).expect("the change is refused");
+        assert!(error.contains("would depend on n3"), "{error}");
+    }
+    assert_eq!(refusal(&table, Change::Member(Order::Leave, "n3".into())), None);
+}
+
+#[test]
+fn a_plan_warns_if_a_numeric_default_stops_being_a_majority() {
+    let table = Table::with(3, |config| config.consistency.w = Level::Count(2));
+    let shown = |n| ask(&table, &Ask::Plan(vec![Change::Replicas(n)]), &Task::Plan(String::new())).1;
+    assert_eq!([2, 5].map(|n| shown(n).contains("w = 2 is no longer a majority")), [false, true]);
+}
+
+#[test]
 fn a_dead_rack_must_be_removed_in_one_step_if_the_layouts_would_not_suffice() {
     let mut table = Table::zoned(18, 3, |_| {});
     let rack = [3, 6, 9, 12, 15, 18];

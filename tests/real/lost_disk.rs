@@ -1,6 +1,6 @@
 use std::fs;
 
-use crate::kit::{Node, Scratch, Value, eventually, free_ports, held};
+use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, refused};
 
 /// A node that has lost its disk restarts at generation 1. Its peers have already seen generation 3, so they reject its
 /// frames. The node must bump its generation above 3 and use the new generation in every frame, or its peers will
@@ -42,4 +42,60 @@ fn a_node_that_lost_its_disk_rejoins_and_rebuilds_its_data() {
     });
     nodes.iter().for_each(|node| node.await_members(3));
     assert_eq!(nodes[0].connect().insist(&["GET", "after"]), Value::from("2"));
+}
+
+#[test]
+fn a_node_does_not_serve_without_the_only_copy_of_its_keys_unless_it_is_told_to() {
+    lose_the_only_copy(1);
+}
+
+#[test]
+fn a_first_seed_without_the_only_copy_of_its_keys_stops_although_it_has_founded_a_second_cluster() {
+    lose_the_only_copy(0);
+}
+
+fn lose_the_only_copy(lost: usize) {
+    let scratch = Scratch::new();
+    let ports = free_ports(4);
+    let mut nodes = [0, 1].map(|number| {
+        let (folder, name) = (scratch.0.join(format!("n{number}")), format!("node = 'n{}'", number + 1));
+        Node::new(
+            folder,
+            ports[number],
+            ports[2 + number],
+            &ports[2..3],
+            &format!("{name}\nreplication.n = 1"),
+        )
+    });
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(|node| node.await_members(2));
+    let keys: Vec<String> = (0..40).map(|key| format!("k{key}")).collect();
+    let count = |node: &Node| {
+        let mut client = node.connect();
+        keys.iter().filter(|key| client.insist(&["GET", key]) == Value::from("1")).count()
+    };
+    let mut client = nodes[0].connect();
+    keys.iter().for_each(|key| assert_eq!(client.insist(&["SET", key, "1"]), Value::from("OK")));
+
+    let volume = scratch.0.join("volume");
+    nodes[lost].kill();
+    fs::rename(nodes[lost].data(), &volume).expect("it exists");
+    // The second attempt finds the directory that the first one has left.
+    for _ in 0..2 {
+        let output = refused(&nodes[lost]);
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{log}");
+        assert!(log.contains("If a volume is not mounted"), "{log}");
+    }
+    fs::remove_dir_all(nodes[lost].data()).expect("it exists");
+    fs::rename(&volume, nodes[lost].data()).expect("it exists");
+    nodes[lost].start();
+    assert_eq!(count(&nodes[1 - lost]), keys.len());
+
+    nodes[lost].kill();
+    fs::remove_dir_all(nodes[lost].data()).expect("it exists");
+    configure(&nodes[lost], "[timing]", "[storage]\nabandon_damage = true\n[timing]");
+    nodes[lost].start();
+    nodes[lost].await_members(2);
+    assert!((1..keys.len()).contains(&count(&nodes[lost])));
 }

@@ -230,7 +230,7 @@ pub fn next(
             match members.iter_mut().find(|member| is_clear && has_address(member, card, &known)) {
                 Some(_) if !is_ordered && may_have_moved(card, view) => {}
                 // The member's directory may yet come back.
-                Some(member) if !is_ordered && has_only_copy(member.node, placement) => {}
+                Some(member) if !is_ordered && has_only_copy(member.node, history) => {}
                 None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
                 Some(member) => {
                     lost.push(member.node);
@@ -243,7 +243,7 @@ pub fn next(
     members.order_by_key(|member| member.node);
     let admits = |new: &Card, old| {
         orders.contains_key(&new.node)
-            || is_automatic && may_succeed(new, view) && !has_only_copy(old, placement)
+            || is_automatic && may_succeed(new, view) && !has_only_copy(old, history)
     };
     let succeeds = |new: &Card, old| is_ready(new.node) && !usable(old) && admits(new, old);
     lost.extend(succeeded(&members, placement, &known, succeeds));
@@ -252,8 +252,8 @@ pub fn next(
 
 /// Returns whether `node` belongs to a cluster that keeps one replica per key or has had only one host, so that no
 /// other member has all its keys. A second replica or host does not count until it has fetched its data.
-pub fn has_only_copy(node: NodeId, placement: &Placement) -> bool {
-    let oldest = placement.oldest().layout();
+pub fn has_only_copy(node: NodeId, history: &History) -> bool {
+    let oldest = &history.layouts()[0];
     oldest
         .member(node)
         .is_some_and(|member| oldest.n == 1 || member.site.host.is_some() && oldest.hosts() == 1)
@@ -650,17 +650,16 @@ mod tests {
         let members = [(1, "a"), (2, "a"), (3, "b")].map(member);
         let first = Layout::new(1, 3, members[..2].into()).expect("a valid layout");
         let second = first.next(3, members.into(), Vec::new()).expect("a valid layout");
-        assert!(!has_only_copy(NodeId(2), &Placement::of(&second)));
+        assert!(!has_only_copy(NodeId(2), &second.clone().into()));
         let history = History::from(first).followed_by(second).expect("there is room");
-        let placement = Placement::during(&history, None).expect("a placement");
-        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &placement)), [true, false]);
+        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &history)), [true, false]);
     }
 
     #[test]
     fn with_one_replica_per_key_every_member_has_an_only_copy() {
         let members = || [1, 2].map(|node| Member::new(NodeId(node), card(1).site, 1, node)).into();
-        let placement = |n| Placement::of(&Layout::new(1, n, members()).expect("a valid layout"));
-        assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &placement(n))), [true, false]);
+        let history = |n| History::from(Layout::new(1, n, members()).expect("a valid layout"));
+        assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &history(n))), [true, false]);
     }
 
     #[test]

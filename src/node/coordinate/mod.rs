@@ -410,9 +410,11 @@ fn is_for_home(
     consistency: &Consistency,
     ctx: &Context,
 ) -> Result<bool, Rejection> {
-    let is_majority = consistency.w.is_majority(route.placement.layout().n);
+    // A cluster with too few hosts has fewer than N replicas.
+    let replicas = route.placement.replicas(route.slot);
+    let is_majority = consistency.w.is_majority(route.placement.layout().n.min(replicas.len() as u8));
     if is_majority && request.command.is_rewrite() {
-        let waits = way.tried.is_empty() && rewrite::awaits_home(route.placement.replicas(route.slot), ctx);
+        let waits = way.tried.is_empty() && rewrite::awaits_home(replicas, ctx);
         return if waits { Err(Rejection::Changed) } else { Ok(true) };
     }
     Ok(is_majority && matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts)))

@@ -1,27 +1,38 @@
 //! [`Delivered`]: the hints that this node has just handed off.
 //!
 //! A request asks a key's replicas and the keepers of their hints at the same time. If a hand-off ends after a replica
-//! has replied but before the keeper does, neither has the hinted write when it is asked. A read would then miss the
-//! write, and a delete would leave it in place for good. A keeper therefore still reports a delivered hint for a while.
+//! has replied but before the keeper does, neither has the hinted write when it is asked. A read or a listing would
+//! then miss the write, and a delete would leave it in place for good. A keeper therefore still reports a delivered
+//! hint for a while.
 
 use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
-use crate::base::recent::Recent;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
+use crate::repair::refetch::Place;
+use crate::ring::token::slot_of;
 
 /// The approximate memory that an entry needs in addition to its key and values, in bytes.
 const ENTRY_BYTES: usize = 512;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Delivered {
-    /// Each key's delivered hints, and when the last one was delivered.
-    hints: Recent<Bytes, (Instant, Arc<Siblings>)>,
+    hints: SortedMap<Place, DeliveredHints>,
     /// The size of the young generation, and when it began.
     bytes: usize,
     since: Instant,
+}
+
+/// The merged hints for one key.
+#[derive(Clone, Debug, Hash)]
+struct DeliveredHints {
+    siblings: Arc<Siblings>,
+    /// When the last one was delivered.
+    at: Instant,
+    is_young: bool,
 }
 
 impl Delivered {
@@ -38,13 +49,19 @@ impl Delivered {
             self.age(ctx);
         }
         self.bytes += bytes;
-        self.hints.insert(key.clone(), (ctx.now.mono, hint), usize::MAX);
+        let entry = DeliveredHints { siblings: hint, at: ctx.now.mono, is_young: true };
+        self.hints.insert((slot_of(key), key.clone()), entry);
     }
 
     /// Returns the hints for `key` whose delivery an open request may have missed.
-    pub fn get(&self, key: &[u8], ctx: &Context) -> Option<&Siblings> {
-        let (delivered, hint) = self.hints.get(key)?;
-        (ctx.now.mono.since(*delivered) < ctx.config.consistency.timeout).then_some(hint)
+    pub fn get(&self, key: &Bytes, ctx: &Context) -> Option<&Siblings> {
+        let entry = self.hints.get(&(slot_of(key), key.clone()))?;
+        (ctx.now.mono.since(entry.at) < ctx.config.consistency.timeout).then_some(&entry.siblings)
+    }
+
+    /// Returns the keys in `from..to` for which [`Delivered::get`] may have hints.
+    pub fn places<'a>(&'a self, from: &'a Place, to: &'a Place) -> impl Iterator<Item = &'a Place> {
+        self.hints.range(from..to).map(|(place, _)| place)
     }
 
     /// Frees the memory of the hints that are no longer reported.
@@ -55,7 +72,7 @@ impl Delivered {
     }
 
     fn age(&mut self, ctx: &Context) {
-        self.hints.age();
+        self.hints.retain(|_, entry| core::mem::take(&mut entry.is_young));
         (self.bytes, self.since) = (0, ctx.now.mono);
     }
 }

@@ -15,6 +15,10 @@ use crate::storage;
 /// The advice for a file in a format that this program does not support.
 pub const OTHER_VERSION: &str = "Run the release that wrote the file, and upgrade only one version at a time";
 
+/// The advice for a disk that is almost full.
+pub const MAKE_ROOM: &str =
+    "delete keys, free up space or add nodes (which helps only once there are more than N)";
+
 const RESTORE: &str =
     "move the whole data directory aside and run `kvnode restore` with the node's latest backup";
 

@@ -148,7 +148,7 @@ fn describe_member(member: &MemberStatus, me: NodeId, look: Look) -> Value {
         "rebuilding": look.placement().is_some_and(|it| is_rebuilding(member.node, it, look.view())),
         "awaited": member.is_awaited,
         "needs_force": look.needs_force(member.node),
-        "only_copy": look.placement().is_some_and(|placement| has_only_copy(member.node, placement)),
+        "only_copy": look.placement().is_some_and(|placement| has_only_copy(member.node, placement.history())),
         "join": member.standing.join.name(),
         "old_data": member.standing.has_old_data,
         "busy_percent": member.standing.load.busy,
@@ -194,12 +194,14 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         let slots = count(&|slot| after.keeps(node, slot));
         let is_source = look.is_usable(node) || !after.layout().is_lost(node);
         (moved, most) = (moved + gains, gains.max(most));
+        // Even a replica that gains no slot has to fetch the writes that only the departing replicas have.
+        let fetches = gains > 0 || slots > 0 && after.layout().copies() < before.layout().copies();
         moves.push(json!({
             "node": node.to_string(),
             "gains": gains,
             "loses": loses,
             "hands_over": loses > 0 && after.member(node).is_none() && is_source,
-            "lacks_space": gains > 0 && !look.view().standing(node).load.has_space(),
+            "lacks_space": fetches && !look.view().standing(node).load.has_space(),
             "slots": slots,
             "bytes": bytes(slots),
             "capacity": after.layout().member(node).map(|member| member.capacity),
@@ -215,13 +217,14 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     };
     let is_forced = !orders.gone.is_empty()
         || orders.nodes.values().any(|order| *order == Order::ForceLeave)
-        || after.layout().lost().iter().any(|&node| has_only_copy(node, before));
+        || after.layout().lost().iter().any(|&node| has_only_copy(node, before.history()));
     let short = ranges(|slot| look.copies(slot) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,
         "replicas_before": before.layout().copies(),
         "replicas": after.layout().copies(),
         "replicas_wanted": after.layout().n,
+        "minorities": orders::minorities(look, before.layout().n, after.layout().n),
         "moved": moved,
         "bytes": bytes(moved),
         "seconds": pace.map(|pace| bytes(most).div_ceil(pace)),

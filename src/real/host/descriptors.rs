@@ -1,5 +1,6 @@
 //! The process's open-file limit.
 
+use std::fmt::Display;
 use std::format;
 use std::io;
 use std::path::Path;
@@ -90,7 +91,7 @@ pub static CAUSES: Causes = Causes::new();
 #[derive(Debug)]
 pub struct Causes {
     shortage: AtomicBool,
-    /// The message for the first path to which access was denied.
+    /// The message for the first operation that a permission or another limit has prevented.
     denial: OnceLock<String>,
     other: AtomicBool,
 }
@@ -100,29 +101,39 @@ impl Causes {
         Causes { shortage: AtomicBool::new(false), denial: OnceLock::new(), other: AtomicBool::new(false) }
     }
 
-    /// Records `error`. Logs the first shortage, because the node keeps running if only reads fail.
+    /// Records `error`. Logs the first error of each class, because the node keeps running if only reads fail.
     pub fn note(&self, error: &io::Error) {
-        if !is_shortage(error) {
-            self.other.store(true, Ordering::Relaxed);
-        } else if !self.shortage.swap(true, Ordering::Relaxed) {
-            warn!("cannot open a data file: {SHORTAGE}");
+        match Errno::from_io_error(error) {
+            _ if is_shortage(error) => {
+                if !self.shortage.swap(true, Ordering::Relaxed) {
+                    warn!("cannot open a data file: {SHORTAGE}");
+                }
+            }
+            Some(Errno::FBIG) => self.deny(error, "raise the limit on the size of files (`ulimit -f`)"),
+            Some(Errno::NOMEM) => self.deny(error, "give the process more memory"),
+            _ if self.other.swap(true, Ordering::Relaxed) => {}
+            _ => warn!("an operation on a data file failed: {error}"),
         }
     }
 
-    /// Records that access to `path` was denied. Logs the first denial, because the node may keep running.
+    /// Records that access to `path` was denied.
     pub fn note_denial(&self, path: &Path) {
+        let remedy =
+            "let this user read and write the data directory and every file in it (`chown`, `chmod`)";
+        self.deny(format_args!("permission denied for {}", path.display()), remedy);
+    }
+
+    fn deny(&self, cause: impl Display, remedy: &str) {
         self.denial.get_or_init(|| {
             let text = format!(
-                "permission denied for {}. This is not a disk failure: let this user read and write the data \
-                 directory and every file in it (`chown`, `chmod`), and restart the node with the same directory",
-                path.display()
+                "{cause}. This is not a disk failure: {remedy}, and restart the node with the same directory"
             );
             warn!("{text}");
             text
         });
     }
 
-    /// Returns the message for a missing permission, unless the disk has failed too.
+    /// Returns the message for a missing permission or a limit, unless the disk has failed too.
     pub fn denial(&self) -> Option<&str> {
         self.denial.get().filter(|_| !self.other.load(Ordering::Relaxed)).map(String::as_str)
     }
@@ -150,6 +161,13 @@ mod tests {
             causes.note(&errno.into());
             assert_eq!(causes.is_only_shortage(), expected, "{errno}");
         }
+    }
+
+    #[test]
+    fn a_limit_on_the_size_of_files_is_not_a_failed_disk() {
+        let causes = Causes::new();
+        causes.note(&Errno::FBIG.into());
+        assert!(causes.denial().is_some_and(|text| text.contains("ulimit -f")));
     }
 
     #[test]

@@ -33,16 +33,19 @@ pub enum ServeError {
 }
 
 impl ServeError {
-    /// Returns whether the node stopped because another process has its identity, or its backup is out of place.
+    /// Returns whether the node stopped because of its identity, its data directory or its backup, none of which a
+    /// restart would change.
     pub fn forbids_restart(&self) -> bool {
         matches!(
             self,
-            ServeError::Ended(Ended::Halted(Halt::Duplicate | Halt::Superseded) | Ended::Misplaced)
+            ServeError::Ended(
+                Ended::Halted(Halt::Duplicate | Halt::Superseded | Halt::DataMissing) | Ended::Misplaced
+            )
         )
     }
 
-    /// Returns the message for a node that lacked a descriptor or a permission for a data file. The usual advice would
-    /// have the operator replace an intact directory.
+    /// Returns the message for a node that ran into a limit or lacked a permission for a data file. The usual advice
+    /// would have the operator replace an intact directory.
     fn harmless_cause(&self) -> Option<&'static str> {
         match self {
             ServeError::Folder(FolderError::Io { error, .. }) => {

@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::member::gossip::Join;
 use crate::node::fact::Fact;
 use crate::node::look::Look;
+use crate::real::host::advice::MAKE_ROOM;
 use crate::ring::history::History;
 use crate::ring::layout::Layout;
 
@@ -82,10 +83,10 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
 
 fn log_rebuild(generation: u32, look: Look) {
     if look.placement().map_or(look.config().n, |placement| placement.layout().n) == 1 {
-        error!(
+        warn!(
             generation,
-            "the data directory is new or outdated, and with N = 1, no other node has its keys: if a volume is \
-             missing, stop this node at once, because putting it back loses the writes that arrive meanwhile"
+            "this node has also run with a different data directory or a newer copy of this one. With N = 1, no \
+             other node has the writes that were stored there, if any"
         );
     } else {
         info!(
@@ -101,13 +102,11 @@ fn log_disk(fact: Fact, look: Look) {
             "the disk is full, so this node cannot store writes: free up more space than its `reserve` file needs \
              (at most 320 MiB by default), or expand the file system"
         ),
-        Fact::ReserveRestored if look.is_short_of_space() => warn!(
-            "the disk has space for deletes again, but not for other writes: delete keys, free up space or add nodes"
-        ),
+        Fact::ReserveRestored if look.is_short_of_space() => {
+            warn!("the disk has space for deletes again, but not for other writes: {MAKE_ROOM}")
+        }
         Fact::ReserveRestored => info!("the disk has space again"),
-        Fact::SpaceShort => warn!(
-            "the disk is almost full, so this node stores only deletes: delete keys, free up space or add nodes"
-        ),
+        Fact::SpaceShort => warn!("the disk is almost full, so this node stores only deletes: {MAKE_ROOM}"),
         Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
         Fact::DamageTooLarge if is_only_replica(look) => {
             error!(

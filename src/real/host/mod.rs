@@ -18,6 +18,7 @@ pub mod info;
 pub mod jobs;
 pub mod journal;
 pub mod listen;
+pub mod log;
 pub mod member;
 pub mod orders;
 pub mod outage;

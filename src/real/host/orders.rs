@@ -8,6 +8,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::node::cluster::plan::{Order, Orders};
 use crate::node::config::ConfigError;
+use crate::node::consistency::Consistency;
 use crate::node::look::Look;
 use crate::node::status::{MemberStatus, Status};
 use crate::quorum::tally::Level;
@@ -65,6 +66,14 @@ fn check_defaults(n: u8, look: Look) -> Result<(), String> {
     look.config().consistency.validate(n).map_err(|ConfigError { message, .. }| {
         format!("ERR this node's default {message}: first lower it in every node's configuration")
     })
+}
+
+/// Returns this node's default levels that are a majority of `before` replicas but not of `after`, such as `w = 2`.
+pub fn minorities(look: Look, before: u8, after: u8) -> Vec<String> {
+    let Consistency { r, w, .. } = look.config().consistency;
+    let levels = [("r", r), ("w", w)].into_iter();
+    let weakened = levels.filter(|(_, level)| level.is_majority(before) && !level.is_majority(after));
+    weakened.map(|(name, level)| format!("{name} = {level}")).collect()
 }
 
 fn is_named(member: &MemberStatus, name: &str) -> bool {
@@ -184,7 +193,7 @@ pub fn check_copies(orders: &Orders, look: Look, before: &Layout, after: &Layout
         .map_err(|error| format!("{error}, or add a member, because this change would leave too few hosts"))
 }
 
-/// Returns an error if slots that have a responsive majority would lose it, because their keys would become
+/// Returns an error if slots that have a working majority would lose it, because their keys would become
 /// unavailable. The members might then be unable to undo the change, too. Removing a dead member is always allowed.
 pub fn check_availability(
     orders: &Orders,
@@ -195,24 +204,43 @@ pub fn check_availability(
     if is_repair(orders, look) {
         return Ok(());
     }
-    let has_majority =
-        |set: &[NodeId]| 2 * set.iter().filter(|&&node| look.is_usable(node)).count() > set.len();
+    let is_up = |node| look.is_usable(node);
+    if let Some((slots, silent)) = lost_majorities(before, after, &is_up) {
+        return Err(format!(
+            "ERR the keys in {slots} slots would become unavailable, because too few of their replicas would be up: \
+             first restart or remove {silent}"
+        ));
+    }
+    let is_fit = |node| look.answers_reads(node) && look.view().standing(node).load.has_space();
+    match lost_majorities(before, after, &is_fit).filter(|_| !orders.aborts) {
+        None => Ok(()),
+        Some((slots, unfit)) => Err(format!(
+            "ERR requests for the keys in {slots} slots would fail, because they would depend on {unfit}, which \
+             cannot serve them now: first free up disk space, wait for a rebuild to end, or restore the connection \
+             (`kvnode cluster status` shows which applies)"
+        )),
+    }
+}
+
+/// Returns the number of slots that have a majority of working replicas only `before` a change, and the members that do
+/// not work. Returns `None` if there are no such slots.
+fn lost_majorities(
+    before: &Placement,
+    after: &Placement,
+    works: &dyn Fn(NodeId) -> bool,
+) -> Option<(usize, String)> {
+    let has_majority = |set: &[NodeId]| 2 * set.iter().filter(|&&node| works(node)).count() > set.len();
     let is_available = |slot| {
         let newest: Vec<NodeId> =
             before.replicas(slot).iter().copied().filter(|&node| before.keeps(node, slot)).collect();
         has_majority(&newest) && before.older_sets(slot).all(has_majority)
     };
-    let slots =
-        (0..SLOTS).map(Slot).filter(|&slot| !has_majority(after.replicas(slot)) && is_available(slot));
-    let silent: Vec<NodeId> = after.layout().nodes().filter(|&node| !look.is_usable(node)).collect();
-    match slots.count() {
-        0 => Ok(()),
-        slots => Err(format!(
-            "ERR the keys in {slots} slots would become unavailable, because too few of their replicas would be up: \
-             first restart or remove {}",
-            spaced(&silent)
-        )),
-    }
+    let slots = (0..SLOTS)
+        .map(Slot)
+        .filter(|&slot| !has_majority(after.replicas(slot)) && is_available(slot))
+        .count();
+    let faulty: Vec<NodeId> = after.layout().nodes().filter(|&node| !works(node)).collect();
+    (slots > 0).then(|| (slots, spaced(&faulty)))
 }
 
 /// Returns an error if a change would wait for more dead members than could still be removed one at a time. Each

@@ -105,6 +105,12 @@ impl fmt::Display for Ended {
                  start the copy with an empty data directory and its own `node` setting. With N = 1, only the \
                  original has all its keys, so a copy must not replace it",
             ),
+            Ended::Halted(Halt::DataMissing) => f.write_str(
+                "the data directory is new, but this node is a member whose keys exist nowhere else, so it has \
+                 stopped. If a volume is not mounted, mount it and start the node again. If the disk is lost, move \
+                 this directory aside and run `kvnode restore`. To give up the keys instead, start the node with \
+                 `storage.abandon_damage = true`",
+            ),
             Ended::Misplaced => f.write_str(quarantine::ADVICE),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
         }

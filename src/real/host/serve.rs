@@ -91,7 +91,9 @@ impl Process {
             descriptors::reserve(config.redis.clients_max, config.members);
         folder::warn_of_idle_members(&config.data, config.members);
         if config.node.abandon_damage {
-            warn!("`storage.abandon_damage` lets this node give up data: remove it once the damage is gone");
+            warn!(
+                "`storage.abandon_damage` lets this node give up data: remove it once the damage or loss is past"
+            );
         }
         let (node, redis) = (first_seed::recognised(config).await, Settings { clients_max, ..config.redis });
         let config = &NodeConfig { node, redis, ..config.clone() };

@@ -297,7 +297,9 @@ impl Handle {
         if disputed.is_empty() {
             return Ok(());
         }
-        let options = Options { r: Some(Level::Quorum), ..Options::default() };
+        // The read must know as much as the listing did: a majority of the replicas themselves, and the hints.
+        let (majority, sloppy) = (Some(Level::Quorum), Some(true));
+        let options = Options { r: majority, pr: majority, sloppy, ..Options::default() };
         for keys in disputed.chunks(TOGETHER) {
             let node = self.with(options.clone()).for_step();
             let get = |key: &Bytes| node.request(key, Command::Get { context: None });

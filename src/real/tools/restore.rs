@@ -146,19 +146,24 @@ fn doubt(restored: usize, configured: usize) -> String {
 fn check_has_peers(backup: &Path) -> io::Result<()> {
     let (copied, layout) = roster(backup)?;
     // On a single host, a member that has not been copied may merely have lost its directory.
-    let has_peers = |layout: Layout| match layout.hosts() {
+    let has_peers = |layout: &Layout| match layout.hosts() {
         1 => layout.members().len() > copied.len(),
         _ => layout.nodes().any(|node| !copied.contains(&node)),
     };
-    if layout.is_none_or(has_peers) {
-        return Ok(());
-    }
-    let what = "the backup was taken while this node was the whole cluster. If other nodes have joined since, \
-                restoring it can erase their newer data: start this node with an empty directory instead. If there \
-                are no other nodes, or you have emptied their directories, pass `--whole-cluster`. With \
-                N = 1, the other nodes lack this node's keys: keep them running, pass `--whole-cluster`, and FIRST \
-                set `join = \"manual\"` on this node. Keep that setting, and keep clients away from this node, until \
-                its `kvnode cluster status` lists all members";
+    let Some(layout) = layout.filter(|layout| !has_peers(layout)) else { return Ok(()) };
+    let if_grown = match layout.n {
+        1 => {
+            "With N = 1, they lack this node's keys: keep them running, FIRST set `join = \"manual\"` on this node, \
+             and pass `--whole-cluster`. Keep that setting, and keep clients away from this node, until its \
+             `kvnode cluster status` lists all members"
+        }
+        _ => "Start this node with an empty directory instead, unless N has been lowered to 1 since",
+    };
+    let what = format!(
+        "the backup was taken while this node was the whole cluster.\n\
+         - If there are no other nodes, or you have emptied their directories, pass `--whole-cluster`.\n\
+         - If other nodes have joined since, a restore can erase their newer data. {if_grown}"
+    );
     Err(error(ErrorKind::InvalidInput, backup, what))
 }
 

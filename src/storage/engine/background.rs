@@ -14,7 +14,7 @@ use crate::storage::error::{Operation, Poisoned};
 use crate::storage::job::Job;
 use crate::storage::job::progress::{JobError, JobResult};
 use crate::storage::levels::ManifestEdit;
-use crate::storage::manifest::{self, Current};
+use crate::storage::manifest::{self, CURRENT, Current};
 use crate::storage::recovery;
 use crate::storage::table::TableMeta;
 
@@ -52,6 +52,10 @@ impl Engine {
 
     /// Returns whether a recovery would find all durable writes and edits. After a clean stop, it demands both.
     fn is_recoverable(&self, disk: &mut dyn Disk) -> bool {
+        // The cache would hide damage that the next start may find on the device.
+        let is_read =
+            |file: &FileName| matches!(file.kind, FileKind::Wal | FileKind::Manifest) || *file == CURRENT;
+        disk.list().into_iter().flatten().filter(is_read).for_each(|file| disk.evict(file));
         let found = recovery::examine(disk).ok().flatten();
         found.is_some_and(|found| found.end >= self.durable() && found.edits >= self.manifest.durable())
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::vec::Vec;
 
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatVfs, fstat, fstatvfs, openat, renameat, statat, unlinkat};
-use rustix::io::Errno;
+use rustix::io::{Errno, retry_on_intr};
 
 use crate::disk::FileName;
 
@@ -58,7 +58,7 @@ impl Directory {
 
     pub fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
         let mode = Mode::from_bits_truncate(PRIVATE_FILE as _);
-        Ok(openat(&self.handle, name, flags | OFlags::CLOEXEC, mode)?.into())
+        Ok(retry_on_intr(|| openat(&self.handle, name, flags | OFlags::CLOEXEC, mode))?.into())
     }
 
     /// Returns whether a file is known not to exist.
@@ -73,11 +73,11 @@ impl Directory {
     }
 
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        Ok(renameat(&self.handle, from, &self.handle, to)?)
+        Ok(retry_on_intr(|| renameat(&self.handle, from, &self.handle, to))?)
     }
 
     pub fn remove(&self, name: &str) -> io::Result<()> {
-        Ok(unlinkat(&self.handle, name, AtFlags::empty())?)
+        Ok(retry_on_intr(|| unlinkat(&self.handle, name, AtFlags::empty()))?)
     }
 
     /// Returns the node's files, in no particular order.

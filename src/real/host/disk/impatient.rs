@@ -172,10 +172,11 @@ impl Disk for Impatient {
         Ok(offset)
     }
 
-    /// Reports no error for a log or a table. If such a file cannot be removed now, recovery removes it.
+    /// Reports no error for an obsolete log or a table. If such a file cannot be removed now, recovery removes it. A
+    /// log whose first append has failed is not obsolete: recovery would take it for the end, and drop all later logs.
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
-        lock(&self.backlog.expected).lens.remove(&file);
-        if !matches!(file.kind, FileKind::Wal | FileKind::Table) {
+        let has_content = lock(&self.backlog.expected).lens.remove(&file).is_some();
+        if !(file.kind == FileKind::Wal && has_content || file.kind == FileKind::Table) {
             return self.settled()?.remove(file);
         }
         self.queue(move |disk| disk.remove(file).unwrap_or(()));

@@ -163,7 +163,10 @@ async fn a_listing_fails_if_a_disputed_key_cannot_be_read() {
                 Listed { keys: vec![("k".into(), Holds::Plain)], disputed: vec!["k".into()], next: None };
             ticket.answer(Answer::Outcome(Outcome::Listed(page.into())));
             tokio::task::yield_now().await;
-            bench.asked().pop().expect("the key must be read").1.answer(Answer::Outcome(read));
+            let (request, ticket) = bench.asked().pop().expect("the key must be read");
+            let majority = Some(crate::quorum::tally::Level::Quorum);
+            assert_eq!((request.options.pr, request.options.sloppy), (majority, Some(true)));
+            ticket.answer(Answer::Outcome(read));
             bench.session.answer(bench.answers.recv().await.expect("the command must get a reply"));
             let output = bench.output();
             assert!(output.contains(expected), "{command}{output}");

@@ -155,6 +155,10 @@ pub fn change(reply: &Value) -> String {
                  with an empty data directory and the setting\n    node = \"{node}\"\n",
                 text(&member["address"])
             ),
+            () if member["only_copy"] == true => format!(
+                "{node} is unresponsive and has the only copy of its keys: restart it, or restore its backup. To lose \
+                 ALL those keys, run\n    kvnode cluster remove {node} --force\n"
+            ),
             () if member["awaited"] == true => format!(
                 "waiting for data from {node}, which has left but is unresponsive: restart it, or abandon its \
                  data with\n    kvnode cluster remove {node} --force\n"
@@ -231,6 +235,15 @@ mod tests {
             successors(&members).contains("abandon")
         };
         assert_eq!([(true, Some(9)), (true, None), (false, Some(9))].map(warns), [true, true, false]);
+    }
+
+    #[test]
+    fn the_status_says_that_removing_the_only_copy_loses_all_its_keys() {
+        let warns = |is_only: bool| {
+            let dead = serde_json::json!({ "node": "n3", "state": "down", "needs_force": true, "only_copy": is_only });
+            change(&serde_json::json!({ "members": [dead] })).contains("lose ALL")
+        };
+        assert_eq!([true, false].map(warns), [true, false]);
     }
 
     #[test]

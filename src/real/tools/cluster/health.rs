@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use serde_json::Value;
 
+use crate::real::host::advice::MAKE_ROOM;
 use crate::real::tools::cluster::fields::{list, marked, spaced, span, text};
 
 /// Describes the peers that are running but reject this node's connections.
@@ -70,10 +71,7 @@ pub fn full_disks(members: &[Value]) -> String {
         let nodes = full.clone().filter(|it| it["slots"].is_null() != is_member).map(|it| it["node"].clone());
         Some(format!("WARNING: no disk space for new writes on {}: {advice}\n", spaced(&nodes.collect())?))
     };
-    let advice = [
-        (true, "delete keys, free up space or add nodes (which helps only once there are more than N)"),
-        (false, "free up space, or stop any node that has finished leaving"),
-    ];
+    let advice = [(true, MAKE_ROOM), (false, "free up space, or stop any node that has finished leaving")];
     advice.into_iter().filter_map(warning).collect()
 }
 

@@ -39,6 +39,13 @@ pub fn plan(reply: &Value) -> String {
         out +=
             &format!("\nkeys will have {wanted} replicas once there are {wanted} members on distinct hosts");
     }
+    for level in list(&reply["minorities"]) {
+        out += &format!(
+            "\nWARNING: this node's default {} is no longer a majority, so reads can be stale and \
+             concurrent\nchanges can be lost: set it to \"quorum\" on every node",
+            text(level)
+        );
+    }
     if let Some(full) = marked(nodes, "lacks_space") {
         out += &format!("\nWARNING: the change cannot finish until there is free disk space on {full}");
     }
@@ -48,7 +55,12 @@ pub fn plan(reply: &Value) -> String {
              but abandons the writes that only it has"
         );
     }
-    let is_forced = reply["forced"] == true;
+    out + &shortfalls(reply)
+}
+
+/// Warns of the slots that have too few responsive replicas.
+fn shortfalls(reply: &Value) -> String {
+    let (is_forced, mut out) = (reply["forced"] == true, String::new());
     if reply["slots_without_majority"].as_u64() > Some(0) {
         let short = &reply["slots_without_majority"];
         let effect = match is_forced {

@@ -60,3 +60,12 @@ fn an_append_that_fails_unobserved_fails_every_later_sync() {
     }
     fs::remove_dir_all(path).expect("the directory exists");
 }
+
+#[test]
+fn the_caller_learns_that_a_log_whose_first_append_failed_cannot_be_removed() {
+    let (mut disk, path) = disk("undo");
+    fs::create_dir(path.join(std::format!("{NEXT_LOG}"))).expect("a directory in the way of the log");
+    assert_eq!(disk.append_within(NEXT_LOG, b"start".into(), Duration::MAX), Some(Err(DiskError::Io)));
+    assert_eq!(disk.remove(NEXT_LOG), Err(DiskError::Io));
+    fs::remove_dir_all(path).expect("the directory exists");
+}
