@@ -63,11 +63,15 @@ pub struct Inspection {
 }
 
 /// Inspects the store on `disk`. If `verify` is set, reads every block of every table. Otherwise, checks only that each
-/// table has the expected length. Always reads the logs and the manifest.
+/// table has the expected length. Always reads the logs and the manifest. A verification bypasses the cache, which
+/// would hide damage on the device.
 pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskError> {
     let mut found = Inspection::default();
     for file in disk.list()? {
         found.files.push((file, disk.len(file)?));
+        if verify && file.kind != FileKind::Table {
+            disk.evict(file);
+        }
     }
     match recovery::examine(disk) {
         Ok(None) => {}
@@ -158,6 +162,8 @@ fn check_tables(levels: &Levels, verify: bool, found: &mut Inspection, disk: &mu
         if !verify {
             continue;
         }
+        // A backup shares its tables with a running node, so each is evicted only just before it is read back.
+        disk.evict(table.file());
         let mut pages = Pages::new(disk, None);
         match reader::blocks(table, &mut pages) {
             Err(error) => {

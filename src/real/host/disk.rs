@@ -334,6 +334,10 @@ impl Disk for RealDisk {
     }
 
     fn evict(&mut self, file: FileName) {
+        if file.kind == FileKind::Table {
+            // A scrub must wait out a stall here. Otherwise, the node's thread would hang on the evicted blocks.
+            self.touch();
+        }
         if let Ok(open) = self.folder.file(file, false) {
             open.evict();
         }

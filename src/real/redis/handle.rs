@@ -328,6 +328,21 @@ impl Handle {
         Ok(held.pop().expect("reading one key yields one result"))
     }
 
+    /// Reads a key for a command that destroys data on the strength of the result. Unlike [`Handle::read`], it lets
+    /// stand-ins answer for late replicas only after a first attempt has failed.
+    pub async fn read_patiently(&self, key: &Bytes) -> Result<Held, String> {
+        let usual = self.options.or(&self.defaults).resolve(&self.server.node.consistency);
+        if usual.sloppy && usual.pr == Level::Count(0) && !self.server.inbox.strong().cover(key) {
+            let options = Options { pr: Some(usual.r), ..Options::default() };
+            let get = Request { options, ..self.request(key, Command::Get { context: None }) };
+            match self.ask(Vec::from([get])).await?.remove(0) {
+                Outcome::Rejected(Rejection::Unavailable { .. } | Rejection::Timeout { .. }) => {}
+                outcome => return Held::of(outcome).map_err(|failure| self.error(&failure)),
+            }
+        }
+        self.read(key).await
+    }
+
     /// Reads several keys concurrently.
     pub async fn read_all(&self, keys: &[Bytes]) -> Result<Vec<Held>, String> {
         let get = |key: &Bytes| self.request(key, Command::Get { context: None });

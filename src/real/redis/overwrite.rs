@@ -107,7 +107,7 @@ fn additions(old: &Elements, next: &Elements) -> Vec<Edit> {
 fn removals(old: &Elements, next: &Elements) -> Vec<Edit> {
     let sets: BTreeSet<_> = next.keys().filter(|name| name.1.is_some()).map(|name| &name.0).collect();
     let gone = old.keys().filter(|name| !next.contains_key(name)).map(|(field, member)| {
-        let member = member.clone().filter(|_| sets.contains(field));
+        let member = member.clone().filter(|_| field.is_none() || sets.contains(field));
         Edit { field: field.clone(), update: member.map_or(Update::Clear, Update::TakeOut) }
     });
     let mut edits: Vec<Edit> = gone.collect();

@@ -32,10 +32,7 @@ pub async fn replace(
         Content::Map(ref fields) => fields.iter().try_for_each(|(name, _)| field(fields, name).map(drop))?,
         Content::Set(_) => {}
     }
-    let value_max = node.server.node.value_max as usize;
-    let error = |rejection| reply::error(&Outcome::Rejected(rejection));
-    let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
-    let Held { content: old, until: old_until, .. } = match node.read(key).await {
+    let old = match node.read_patiently(key).await {
         // Concurrent writes have given the key several types.
         Err(error) if error.starts_with(WRONG_TYPE) => {
             node.write(key, Command::Delete { context: None }).await?;
@@ -43,6 +40,20 @@ pub async fn replace(
         }
         held => held?,
     };
+    overwrite(node, key, old, next, until).await
+}
+
+/// Turns the `old` value of `key` into the set or hash `next`. Elements that `old` does not show are kept.
+pub async fn overwrite(
+    node: &Handle,
+    key: &Bytes,
+    Held { content: old, until: old_until, .. }: Held,
+    next: Content,
+    until: Option<WallTime>,
+) -> Result<(), String> {
+    let value_max = node.server.node.value_max as usize;
+    let error = |rejection| reply::error(&Outcome::Rejected(rejection));
+    let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
     let Overwrite { early, requests } = Overwrite::plan(&old, &next, value_max).map_err(error)?;
     if discriminant(&old) != discriminant(&next) {
         // A strong key holds only strings, so the first edit will be rejected.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use rustix::fs::{Advice, fadvise};
 use serde_json::{Value, json};
 
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
@@ -64,6 +65,14 @@ impl Disk for ReadOnly {
 
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
         Ok(self.open(file)?.metadata().map_err(disk_error)?.len())
+    }
+
+    fn evict(&mut self, file: FileName) {
+        if let Ok(file) = self.open(file) {
+            // The kernel evicts only clean pages, and those of a fresh copy are still dirty.
+            let _reading_shows_any_damage = file.sync_data();
+            let _unsupported = fadvise(&file, 0, None, Advice::DontNeed);
+        }
     }
 
     fn append(&mut self, _: FileName, _: &[u8]) -> Result<u64, DiskError> {

@@ -9,6 +9,7 @@ use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::vec::Vec;
 
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, StatVfs, fstat, fstatvfs, openat, renameat, statat, unlinkat};
@@ -24,11 +25,13 @@ pub const PRIVATE_FILE: u32 = 0o600;
 pub struct Directory {
     path: PathBuf,
     handle: File,
+    /// Whether a sync has failed. The lock is held during each sync, so that none succeeds in ignorance of a failure.
+    has_failed: Mutex<bool>,
 }
 
 impl Directory {
     pub fn open(path: &Path) -> io::Result<Directory> {
-        Ok(Directory { path: path.to_path_buf(), handle: File::open(path)? })
+        Ok(Directory { path: path.to_path_buf(), handle: File::open(path)?, has_failed: Mutex::new(false) })
     }
 
     /// Returns the path under which the directory was opened.
@@ -90,8 +93,15 @@ impl Directory {
         Ok(files)
     }
 
+    /// Fails for good after an I/O error, because the kernel reports such an error only once.
     pub fn sync(&self) -> io::Result<()> {
-        self.handle.sync_all()
+        let mut has_failed = self.has_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *has_failed {
+            return Err(Errno::IO.into());
+        }
+        self.handle
+            .sync_all()
+            .inspect_err(|error| *has_failed = Errno::from_io_error(error) == Some(Errno::IO))
     }
 
     pub fn file_system(&self) -> io::Result<StatVfs> {

@@ -10,7 +10,7 @@ use std::boxed::Box;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SendError, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SendError, Sender, TryRecvError};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -55,9 +55,9 @@ struct Expected {
     lens: BTreeMap<FileName, u64>,
     /// Whether the node has stopped waiting for a call. It then waits for no others until the disk has caught up.
     is_late: bool,
-    /// The signal that the sync started by [`Disk::responds`] has finished.
-    probe: Option<Receiver<()>>,
-    /// The time at which the node saw that a slow probe had finished.
+    /// Delivers the time at which the sync started by [`Disk::responds`] has finished.
+    probe: Option<Receiver<Instant>>,
+    /// The time at which a slow probe finished.
     trusted_since: Option<Instant>,
 }
 
@@ -197,25 +197,31 @@ impl Disk for Impatient {
         if self.is_patient || is_trusted && !expected.is_late {
             return true;
         }
-        let is_slow = expected.probe.is_some();
-        let patience = if is_slow { Duration::ZERO } else { PATIENCE };
+        if let Some(slow) = &expected.probe {
+            let finished = match slow.try_recv() {
+                Err(TryRecvError::Empty) => return false,
+                finished => finished.ok(),
+            };
+            // The node may ask again only much later, when the disk hangs anew.
+            (expected.probe, expected.trusted_since) = (None, finished.filter(|at| at.elapsed() < TRUST));
+            if expected.trusted_since.is_some() {
+                expected.is_late = false;
+                return true;
+            }
+        }
         let log = expected.lens.keys().rfind(|file| file.kind == FileKind::Wal);
         let Some(target) = log.map(|&log| SyncTarget::File(log)) else { return true };
-        let probe = expected.probe.take().unwrap_or_else(|| {
-            let (done, is_done) = mpsc::channel();
-            // If this sync fails, so does every later sync of the log.
-            self.queue(move |disk| {
-                let _remembered = disk.sync(target);
-                // If the log has no new data, its sync succeeds even on a disk that hangs.
-                disk.touch();
-                drop(done);
-            });
-            is_done
+        let (done, probe) = mpsc::channel();
+        // If this sync fails, so does every later sync of the log.
+        self.queue(move |disk| {
+            let _remembered = disk.sync(target);
+            // If the log has no new data, its sync succeeds even on a disk that hangs.
+            disk.touch();
+            done.send(Instant::now()).unwrap_or(());
         });
-        expected.probe = (probe.recv_timeout(patience) == Err(RecvTimeoutError::Timeout)).then_some(probe);
-        let has_finished = expected.probe.is_none();
+        let has_finished = probe.recv_timeout(PATIENCE) != Err(RecvTimeoutError::Timeout);
+        (expected.probe, expected.trusted_since) = ((!has_finished).then_some(probe), None);
         expected.is_late &= !has_finished;
-        expected.trusted_since = (is_slow && has_finished).then(Instant::now);
         has_finished
     }
 

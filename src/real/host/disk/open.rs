@@ -295,6 +295,7 @@ impl OpenFile {
         let Ok(mut state) = self.state.try_lock() else { return };
         if state.len < state.room && self.file.set_len(state.len).is_ok() {
             state.room = state.len;
+            self.is_cramped.store(true, Ordering::Relaxed);
         }
     }
 }

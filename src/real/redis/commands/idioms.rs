@@ -74,7 +74,7 @@ impl Idiom {
                     return Ok(total);
                 }
                 match perform(expire_in_millis(&[key, &millis, b"NX"])?, node).await {
-                    error @ Value::Error(_) => Ok(error),
+                    Value::Error(error) => Err(error),
                     _ => Ok(total),
                 }
             }
@@ -85,8 +85,8 @@ impl Idiom {
                     steps.push(expire_in(&[key, &lifetime])?);
                 }
                 for step in steps {
-                    if let error @ Value::Error(_) = perform(step, node).await {
-                        return Ok(error);
+                    if let Value::Error(error) = perform(step, node).await {
+                        return Err(error);
                     }
                 }
                 Ok(Value::Integer(1))

@@ -140,7 +140,7 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
         let mut copied = None;
         for _ in 0..ATTEMPTS {
-            let Held { content, context, until, .. } = node.read(&from).await?;
+            let Held { content, context, until, .. } = node.read_patiently(&from).await?;
             match (copied.replace(content.clone()), content) {
                 // After the first attempt, another client has taken the key, and only that client may get `OK`.
                 (_, Content::Nothing) => return Err("ERR no such key".to_owned()),

@@ -16,7 +16,7 @@ use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
 use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
-use crate::real::redis::replace::replace;
+use crate::real::redis::replace::{overwrite, replace};
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Shape, Show};
 use crate::real::redis::spec::{ALL, NONE, ONE, Spec, TWO};
@@ -114,7 +114,11 @@ fn spop(args: &[&[u8]]) -> Result<Action, String> {
     let key = Bytes::new(args[0]);
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let mut taken = pop(&node, &key, count.unwrap_or(1)).await?;
+        let mut taken = match pop(&node, &key, count.unwrap_or(1)).await {
+            // The command's writes have removed nothing, so its outcome is not unknown.
+            Err(error) if error == BUSY => return Ok(Value::Error(error)),
+            taken => taken?,
+        };
         Ok(match count {
             Some(_) => set_of(taken),
             None => taken.pop().map_or(Value::Null, Value::Bulk),
@@ -247,10 +251,17 @@ fn store(args: &[&[u8]], how: Combine) -> Action {
     let (to, keys) = (Bytes::new(args[0]), owned(&args[1..]));
     let touches = keys.iter().map(Touch::read).chain([Touch::write(&to)]).collect();
     Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let members = combined(&node, &keys, how).await?;
+        let held = node.read_all(&keys).await?;
+        // If the destination is a source too, a member that this read has missed is not part of the result. Removing
+        // it would lose it, so the write must not be based on a later read.
+        let own = keys.iter().position(|key| *key == to).map(|at| held[at].clone());
+        let members = how(held.into_iter().map(Held::set).collect::<Result<_, _>>()?);
         let count = members.len() as i64;
-        let next = if members.is_empty() { Content::Nothing } else { Content::Set(members) };
-        replace(&node, &to, next, None).await?;
+        match own {
+            Some(old) => overwrite(&node, &to, old, Content::Set(members), None).await?,
+            None if members.is_empty() => replace(&node, &to, Content::Nothing, None).await?,
+            None => replace(&node, &to, Content::Set(members), None).await?,
+        }
         Ok(Value::Integer(count))
     }))
 }

@@ -69,3 +69,14 @@ fn the_caller_learns_that_a_log_whose_first_append_failed_cannot_be_removed() {
     assert_eq!(disk.remove(NEXT_LOG), Err(DiskError::Io));
     fs::remove_dir_all(path).expect("the directory exists");
 }
+
+#[test]
+fn a_probe_that_finished_long_ago_does_not_vouch_for_a_disk_that_hangs_now() {
+    let (mut disk, path) = disk("stale");
+    let (done, probe) = mpsc::channel();
+    done.send(Instant::now() - TRUST).expect("the receiver exists");
+    lock(&disk.backlog.expected).probe = Some(probe);
+    let _hang = hang(&disk);
+    assert!(!disk.responds());
+    fs::remove_dir_all(path).expect("the directory exists");
+}

@@ -1,6 +1,15 @@
 //! Session tests for commands that meet the results of concurrent writes.
 
 use super::*;
+use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::view::{Leaf, View};
+use crate::quorum::need::Knob;
+use crate::quorum::tally::Level;
+
+fn set_of_a() -> Outcome {
+    let (view, (context, sources)) = (View::Leaf(Leaf::Set(vec!["a".into()])), Default::default());
+    Outcome::Typed { view, until: None, context, sources }
+}
 
 /// Runs a command whose nth request gets the nth of `first`, or an ordinary outcome if that is `None`. Returns the
 /// commands that reached the node, and the reply.
@@ -10,12 +19,14 @@ async fn run(line: &str, first: Vec<Option<Outcome>>, steps: usize) -> (Vec<Comm
     let all_steps = async {
         while commands.len() < steps {
             tokio::task::yield_now().await;
-            let Some((request, ticket)) = bench.asked().pop() else { continue };
+            let asked = bench.asked();
+            bench.unanswered.extend(asked);
+            let Some((request, ticket)) = bench.unanswered.pop_front() else { continue };
             commands.push(request.command.clone());
             match first.next().flatten() {
                 Some(outcome) => ticket.answer(Answer::Outcome(outcome)),
                 None => {
-                    bench.unanswered.push_back((request, ticket));
+                    bench.unanswered.push_front((request, ticket));
                     bench.next().await;
                 }
             }
@@ -34,11 +45,34 @@ async fn a_command_reads_again_if_concurrent_values_have_filled_its_key() {
 
 #[tokio::test]
 async fn a_stored_set_replaces_a_key_of_several_types() {
-    use crate::causal::types::view::{Leaf, View};
-    let (view, (context, sources)) = (View::Leaf(Leaf::Set(vec!["a".into()])), Default::default());
-    let set = Outcome::Typed { view, until: None, context, sources };
     let mixed = Outcome::Rejected(Rejection::Type { holds: Holds::Map });
-    let (commands, reply) = run("COPY from to REPLACE", vec![Some(set), Some(mixed)], 4).await;
+    let (commands, reply) = run("COPY from to REPLACE", vec![Some(set_of_a()), Some(mixed)], 4).await;
     assert_matches!(commands[2..], [Command::Delete { context: None }, Command::Edit { .. }]);
     assert_eq!(reply, ":1\r\n");
+}
+
+#[tokio::test]
+async fn a_set_that_is_stored_in_place_loses_only_members_that_were_read() {
+    let (commands, reply) = run("SDIFFSTORE k k k", vec![Some(set_of_a()), Some(set_of_a())], 3).await;
+    let Command::Edit { edits } = &commands[2] else { panic!("{commands:?}") };
+    assert_matches!(&edits[..], [Edit { update: Update::TakeOut(member), .. }] if **member == *b"a");
+    assert_eq!(reply, ":0\r\n");
+    assert_eq!(run("SUNIONSTORE k k", vec![Some(shown(Few::default()))], 1).await.1, ":0\r\n");
+}
+
+#[tokio::test]
+async fn a_rename_asks_the_replicas_themselves_first_but_stays_available_without_them() {
+    let mut bench = Bench::new();
+    bench.session.feed(b"RENAME from to\r\n", 0);
+    for pr in [Some(Level::Quorum), None] {
+        let (request, ticket) = loop {
+            tokio::task::yield_now().await;
+            if let Some(asked) = bench.asked().pop() {
+                break asked;
+            }
+        };
+        assert_eq!(request.options.pr, pr);
+        let late = Rejection::Timeout { knob: Knob::Pr, answers: 1, needed: 2 };
+        ticket.answer(Answer::Outcome(Outcome::Rejected(late)));
+    }
 }
