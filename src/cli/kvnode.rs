@@ -198,23 +198,17 @@ fn log_filter(text: &str) -> Result<Targets, String> {
     })
 }
 
-/// Returns the destination of log lines. Only a node must keep working while standard error is blocked.
-fn log_sink(command: &Command) -> BoxMakeWriter {
-    match matches!(command, Command::Serve(_)).then(|| LogWriter::spawn(io::stderr())) {
-        Some(Ok(writer)) => BoxMakeWriter::new(Arc::new(writer)),
-        // A node that cannot start a thread is about to report that error anyway.
-        None | Some(Err(_)) => BoxMakeWriter::new(io::stderr),
-    }
-}
-
 /// Runs `kvnode` with the process's command-line arguments.
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let typed = Typed::parse();
+    // Only a node must keep working while standard error is blocked. If it cannot start a thread, it soon says so.
+    let is_node = matches!(typed.command, Command::Serve(_));
+    let log = is_node.then(|| LogWriter::spawn(io::stderr())).and_then(Result::ok).map(Arc::new);
     match log_filter(&env::var(config::environment::LOG).unwrap_or_default()) {
         Ok(filter) => {
-            let lines =
-                fmt::layer().with_writer(log_sink(&typed.command)).with_ansi(io::stderr().is_terminal());
+            let sink = log.clone().map_or_else(|| BoxMakeWriter::new(io::stderr), BoxMakeWriter::new);
+            let lines = fmt::layer().with_writer(sink).with_ansi(io::stderr().is_terminal());
             // Reporting a failed write would panic once the terminal has been closed.
             let lines = lines.log_internal_errors(false);
             tracing_subscriber::registry().with(filter).with(lines).init();
@@ -259,6 +253,9 @@ pub fn main() -> ExitCode {
         Command::Data(Data::Verify(folder)) => look(&folder, true),
         Command::Data(Data::Dump(folder)) => look(&folder, false),
     };
+    if let Some(log) = log {
+        log.finish();
+    }
     conclude("kvnode", code)
 }
 

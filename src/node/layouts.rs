@@ -41,7 +41,8 @@ pub fn on_layouts(
         return Ok(());
     }
     if lacks_only_copy(history, shared, cluster) {
-        return Err(Halt::DataMissing);
+        // A node that is not a member may have been down since before the keys got more replicas.
+        return if history.nodes().contains(&from) { Err(Halt::DataMissing) } else { Ok(()) };
     }
     Ok(adopt(history, shared, cluster, at, env)?)
 }
@@ -113,8 +114,11 @@ pub fn adopt(
 /// writes that vanish when the volume comes back. The layout of a lone founder is [ignored](Cluster::ignores) instead.
 fn lacks_only_copy(history: &History, shared: &Shared, cluster: &Cluster) -> bool {
     let identity = &shared.identity;
-    // A first seed may have founded a second cluster, in which its new disk counts as complete.
-    let is_new = cluster.placement().is_none() && identity.loss().is_some() || cluster.yields_to(history);
+    // The new disk already counts as complete if it has founded a second cluster or adopted an outdated layout.
+    let is_new = match cluster.placement().map(Placement::history) {
+        None => identity.loss().is_some(),
+        Some(own) => cluster.yields_to(history) || !own.nodes().contains(&identity.node),
+    };
     is_new
         && has_only_copy(identity.node, history)
         && !identity.is_known_to(&history.layouts()[0])

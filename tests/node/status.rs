@@ -208,9 +208,12 @@ fn a_change_is_refused_if_it_would_make_keys_depend_on_a_full_disk() {
 
 #[test]
 fn a_plan_warns_if_a_numeric_default_stops_being_a_majority() {
-    let table = Table::with(3, |config| config.consistency.w = Level::Count(2));
-    let shown = |n| ask(&table, &Ask::Plan(vec![Change::Replicas(n)]), &Task::Plan(String::new())).1;
-    assert_eq!([2, 5].map(|n| shown(n).contains("w = 2 is no longer a majority")), [false, true]);
+    let warns = |nodes| {
+        let table = Table::with(nodes, |config| config.consistency.w = Level::Count(2));
+        let (_, text) = ask(&table, &Ask::Plan(vec![Change::Replicas(5)]), &Task::Plan(String::new()));
+        text.contains("w = 2 is no longer a majority")
+    };
+    assert_eq!([3, 4].map(warns), [false, true]);
 }
 
 #[test]

@@ -8,11 +8,12 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 use std::{format, thread};
 
 const PATIENCE: Duration = Duration::from_millis(100);
+const EXIT_PATIENCE: Duration = Duration::from_secs(5);
 /// The number of lines that may wait. Further lines are dropped and counted.
 const QUEUED_MAX: usize = 1_024;
 
@@ -38,6 +39,14 @@ impl LogWriter {
         let shared = arrears.clone();
         thread::Builder::new().name("log".into()).spawn(move || drain(&queued, sink, &shared))?;
         Ok(LogWriter { lines, arrears })
+    }
+
+    /// Gives the queued lines a last chance before the process exits.
+    pub fn finish(&self) {
+        let began = Instant::now();
+        while self.arrears.is_late.load(Ordering::Relaxed) && began.elapsed() < EXIT_PATIENCE {
+            thread::sleep(PATIENCE);
+        }
     }
 }
 

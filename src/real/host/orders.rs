@@ -68,10 +68,11 @@ fn check_defaults(n: u8, look: Look) -> Result<(), String> {
     })
 }
 
-/// Returns this node's default levels that are a majority of `before` replicas but not of `after`, such as `w = 2`.
-pub fn minorities(look: Look, before: u8, after: u8) -> Vec<String> {
+/// Returns this node's numeric defaults, such as `w = 2`, that are a majority of the replicas only `before` a change.
+pub fn minorities(look: Look, before: &Layout, after: &Layout) -> Vec<String> {
+    let [before, after] = [before, after].map(|layout| layout.copies() as u8);
     let Consistency { r, w, .. } = look.config().consistency;
-    let levels = [("r", r), ("w", w)].into_iter();
+    let levels = [("r", r), ("w", w)].into_iter().filter(|(_, level)| matches!(level, Level::Count(_)));
     let weakened = levels.filter(|(_, level)| level.is_majority(before) && !level.is_majority(after));
     weakened.map(|(name, level)| format!("{name} = {level}")).collect()
 }

@@ -331,22 +331,40 @@ impl Handle {
     /// Reads a key for a command that destroys data on the strength of the result. Unlike [`Handle::read`], it lets
     /// stand-ins answer for late replicas only after a first attempt has failed.
     pub async fn read_patiently(&self, key: &Bytes) -> Result<Held, String> {
+        Ok(self.read_all_patiently(core::slice::from_ref(key)).await?.remove(0))
+    }
+
+    /// Like [`Handle::read_patiently`], but reads several keys concurrently.
+    pub async fn read_all_patiently(&self, keys: &[Bytes]) -> Result<Vec<Held>, String> {
         let usual = self.options.or(&self.defaults).resolve(&self.server.node.consistency);
-        if usual.sloppy && usual.pr == Level::Count(0) && !self.server.inbox.strong().cover(key) {
-            let options = Options { pr: Some(usual.r), ..Options::default() };
-            let get = Request { options, ..self.request(key, Command::Get { context: None }) };
-            match self.ask(Vec::from([get])).await?.remove(0) {
-                Outcome::Rejected(Rejection::Unavailable { .. } | Rejection::Timeout { .. }) => {}
-                outcome => return Held::of(outcome).map_err(|failure| self.error(&failure)),
-            }
+        let is_sloppy = |key: &Bytes| {
+            usual.sloppy && usual.pr == Level::Count(0) && !self.server.inbox.strong().cover(key)
+        };
+        let get = |key: &Bytes| Request {
+            options: Options { pr: is_sloppy(key).then_some(usual.r), ..Options::default() },
+            ..self.request(key, Command::Get { context: None })
+        };
+        let mut outcomes = self.ask(keys.iter().map(get).collect()).await?;
+        let is_late = |&at: &usize| {
+            let outcome = &outcomes[at];
+            matches!(outcome, Outcome::Rejected(Rejection::Unavailable { .. } | Rejection::Timeout { .. }))
+                && is_sloppy(&keys[at])
+        };
+        let late: Vec<usize> = (0..keys.len()).filter(is_late).collect();
+        let again = late.iter().map(|&at| self.request(&keys[at], Command::Get { context: None }));
+        for (&at, outcome) in late.iter().zip(self.ask(again.collect()).await?) {
+            outcomes[at] = outcome;
         }
-        self.read(key).await
+        self.held(outcomes)
     }
 
     /// Reads several keys concurrently.
     pub async fn read_all(&self, keys: &[Bytes]) -> Result<Vec<Held>, String> {
         let get = |key: &Bytes| self.request(key, Command::Get { context: None });
-        let outcomes = self.ask(keys.iter().map(get).collect()).await?;
+        self.held(self.ask(keys.iter().map(get).collect()).await?)
+    }
+
+    fn held(&self, outcomes: Vec<Outcome>) -> Result<Vec<Held>, String> {
         outcomes
             .into_iter()
             .map(|outcome| Held::of(outcome).map_err(|failure| self.error(&failure)))

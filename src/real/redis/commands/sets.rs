@@ -251,10 +251,12 @@ fn store(args: &[&[u8]], how: Combine) -> Action {
     let (to, keys) = (Bytes::new(args[0]), owned(&args[1..]));
     let touches = keys.iter().map(Touch::read).chain([Touch::write(&to)]).collect();
     Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let held = node.read_all(&keys).await?;
+        let own = keys.iter().position(|key| *key == to);
+        let held =
+            if own.is_some() { node.read_all_patiently(&keys).await? } else { node.read_all(&keys).await? };
         // If the destination is a source too, a member that this read has missed is not part of the result. Removing
         // it would lose it, so the write must not be based on a later read.
-        let own = keys.iter().position(|key| *key == to).map(|at| held[at].clone());
+        let own = own.map(|at| held[at].clone());
         let members = how(held.into_iter().map(Held::set).collect::<Result<_, _>>()?);
         let count = members.len() as i64;
         match own {
