@@ -19,6 +19,7 @@ mod lifetime;
 mod listing;
 mod membership;
 mod names;
+mod only_copy;
 mod optimum;
 mod orders;
 mod overload;
