@@ -103,7 +103,7 @@ fn log_disk(fact: Fact, look: Look) {
              (at most 320 MiB by default), or expand the file system"
         ),
         Fact::ReserveRestored if look.is_short_of_space() => {
-            warn!("the disk has space for deletes again, but not for other writes: {MAKE_ROOM}")
+            warn!("the disk has space for deletes again, but not for other writes: {MAKE_ROOM}");
         }
         Fact::ReserveRestored => info!("the disk has space again"),
         Fact::SpaceShort => warn!("the disk is almost full, so this node stores only deletes: {MAKE_ROOM}"),

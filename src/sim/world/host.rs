@@ -155,6 +155,8 @@ pub struct Host {
     pub harmed: bool,
     /// Whether the disk has been replaced with an empty disk or an old copy since the node last started.
     pub has_new_disk: bool,
+    /// Whether the epilogue has emptied the disk.
+    pub is_emptied: bool,
     /// The disk operations of all the nodes that have run on this host.
     pub spent: Cost,
     /// The time at which the node last started from a newly replaced disk.
@@ -211,6 +213,13 @@ impl Host {
         self.config.address = address;
     }
 
+    /// Lets the node give up the keys that only its earlier disk had, as an operator would. Returns false if the node
+    /// has never lost a disk.
+    pub fn accept_loss(&mut self) -> bool {
+        self.config.abandon_damage = self.replaced.is_some() || self.is_emptied;
+        self.config.abandon_damage
+    }
+
     /// Changes the configuration with which the node starts.
     pub fn configure(&mut self, zone: Option<&Zone>, capacity: Option<u16>) {
         self.config.site.zone = zone.unwrap_or(&self.config.site.zone).clone();
@@ -264,6 +273,7 @@ impl Host {
             hurt: false,
             harmed: false,
             has_new_disk: false,
+            is_emptied: false,
             spent: Cost::default(),
             replaced: None,
             config,

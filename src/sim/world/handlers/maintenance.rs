@@ -32,7 +32,10 @@ impl World {
         match work {
             Maintenance::Restart | Maintenance::PowerCut => {}
             Maintenance::Restore => host.restore_snapshot(),
-            Maintenance::Wipe => host.disk.wipe(),
+            Maintenance::Wipe => {
+                host.disk.wipe();
+                host.is_emptied = true;
+            }
             Maintenance::Replace => {
                 host.disk.wipe();
                 host.renew_identity();

@@ -187,9 +187,10 @@ impl World {
         self.queue.schedule(self.now + SUPERVISED, Event::Supervise { node: node as u32, boot });
     }
 
-    /// Handles a node that has halted. If a disk fault explains the halt, the supervisor restarts the node.
+    /// Handles a node that has halted. If a disk fault or a lost disk explains the halt, the node is restarted.
     pub(super) fn halted(&mut self, node: usize, halt: Halt) {
-        let explained = self.hosts[node].explains(halt);
+        let host = &mut self.hosts[node];
+        let explained = if halt == Halt::DataMissing { host.accept_loss() } else { host.explains(halt) };
         self.stop(node);
         if explained {
             self.call_supervisor(node);
