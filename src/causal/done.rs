@@ -205,6 +205,13 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_keeps_its_stamp_unless_the_list_has_a_later_one() {
+        let mut done = Done::default();
+        (0..).zip([100, 7, 200]).for_each(|(number, stamp)| done.note(entry(stamp, 1, number)));
+        assert!(done.0.iter().map(|entry| entry.stamp.0).eq([100, 101, 200]));
+    }
+
+    #[test]
     fn requests_are_remembered_even_after_stamps_reach_the_maximum() {
         let mut done = Done::default();
         (0..DONE_MAX as u64).for_each(|number| done.note(entry(u64::MAX, 1, number)));

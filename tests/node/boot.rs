@@ -10,6 +10,7 @@ use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::member::gossip::Join;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
 use kvsim::node::request::{Command, Outcome, Rejection, Request};
@@ -52,6 +53,23 @@ fn each_copy_of_the_layout_file_restores_the_other() {
     }
     // A missing mirror is normal after an upgrade.
     assert_eq!((table.count(Fact::LayoutCopyLost), table.count(Fact::LayoutLost)), (5, 0));
+}
+
+/// Under the first layout, the node would remove all its data as surplus.
+#[test]
+fn a_node_that_has_lost_its_layout_file_ignores_layouts_from_before_it_received_its_slots() {
+    let mut table = Table::new(3);
+    let (from, first) = (table.nodes[&1].sender(), table.nodes[&1].look().placement().cloned());
+    table.add(4);
+    table.advance(Duration::from_secs(12));
+    let config = table.crash(4);
+    LAYOUT_FILES
+        .into_iter()
+        .for_each(|file| table.disks.get_mut(&4).expect("a disk").remove(file).expect("a file"));
+    table.boot(config).expect("it restarts");
+    let message = Message::Layouts(first.expect("a layout").history().clone().into());
+    table.step(4, Input::Peer { from, message });
+    assert_eq!(table.nodes[&4].look().status().layout, 0);
 }
 
 /// If the founder treated a read error as the loss of its layouts, it could found a second cluster.

@@ -123,4 +123,23 @@ mod tests {
         });
         assert!(7 < rounds[0] && rounds[0] < rounds[1], "{rounds:?}");
     }
+
+    #[test]
+    fn votes_count_only_for_the_ballot_and_the_layout_that_they_answer() {
+        let (layout, mut rng) = (Bench::new(3).placement.layout().clone(), Stream::new(0, "test", 0));
+        let mut proposer = Proposer::default();
+        let [old, new] = [(); 2].map(|()| {
+            proposer.propose(NodeId(1), Generation::nth(1), &layout, || layout.clone());
+            Ballot { round: proposer.round, node: NodeId(1) }
+        });
+        let other = LayoutId { version: 9, ..layout.id() };
+        let proceeds = |(next, ballot)| {
+            let promise = || (next, ballot, Answer::Promised { accepted: None, remembers: true });
+            (1..=3).any(|node| !proposer.on_reply(NodeId(node), &layout, promise(), &mut rng).1.is_empty())
+        };
+        assert_eq!(
+            [(layout.id(), old), (other, new), (layout.id(), new)].map(proceeds),
+            [false, false, true]
+        );
+    }
 }

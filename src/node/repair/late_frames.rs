@@ -113,6 +113,15 @@ mod tests {
             sweep.round(|_| true, replica, ctx);
             assert!(!admits(outsider, &write, &mut sweep, &mut replica.store, ctx));
             assert!(admits(replicas[0], &write, &mut sweep, &mut replica.store, ctx));
+        });
+        // The next sweep waits for a sender that still has such hints.
+        let behind = SweepProgress { delivered: 0, ..progress };
+        bench.hear(outsider, Standing { sweep: behind, ..Standing::default() });
+        bench.act(|replica, ctx| {
+            assert!(admits(outsider, &write, &mut sweep.clone(), &mut replica.store, ctx))
+        });
+        bench.hear(outsider, Standing { sweep: progress, ..Standing::default() });
+        bench.act(|replica, ctx| {
             assert!(replica.merge(&key, &written("old"), ctx).is_ok());
             assert!(admits(outsider, &write, &mut sweep, &mut replica.store, ctx));
         });

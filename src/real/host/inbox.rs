@@ -293,6 +293,8 @@ struct Load {
     rest: AtomicU64,
     /// The replication factor (N) in the newest layout.
     replicas: AtomicU8,
+    /// The number of replicas that each key actually has in that layout.
+    copies: AtomicU8,
     /// The strong key prefixes.
     strong: RwLock<Arc<StrongPrefixes>>,
     kept: Kept,
@@ -408,6 +410,11 @@ impl Inbox {
         self.load.replicas.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of replicas per key in the newest layout. With too few hosts, it is less than N.
+    pub fn copies(&self) -> u8 {
+        self.load.copies.load(Ordering::Relaxed)
+    }
+
     /// Returns whether the node is a replica of `slot` in the newest layout.
     pub fn keeps(&self, slot: Slot) -> bool {
         self.load.kept.0[usize::from(slot.0)].load(Ordering::Relaxed)
@@ -481,6 +488,11 @@ impl Outlet {
     /// Sets the replication factor that [`Inbox::replicas`] returns.
     pub fn set_replicas(&self, replicas: u8) {
         self.load.replicas.store(replicas, Ordering::Relaxed);
+    }
+
+    /// Sets the number that [`Inbox::copies`] returns.
+    pub fn set_copies(&self, copies: u8) {
+        self.load.copies.store(copies, Ordering::Relaxed);
     }
 
     /// Sets the slots for which [`Inbox::keeps`] returns true.

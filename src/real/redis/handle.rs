@@ -19,7 +19,7 @@ use crate::causal::types::edit::Edit;
 use crate::causal::types::part::Holds;
 use crate::causal::types::view::Leaf;
 use crate::node::listing::Listed;
-use crate::node::request::{Command, Options, Outcome, Rejection, Request};
+use crate::node::request::{Command, Options, Outcome, Rejection, Request, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::tally::Level;
 use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Ticket};
@@ -291,15 +291,18 @@ impl Handle {
     }
 
     /// Reads the keys about which the replicas disagree, and corrects the page. The guess stands for a key of
-    /// mixed types and for values that exceed the read limit.
+    /// mixed types, for values that exceed the read limit, and if the read has missed a majority or a keeper of hints.
     async fn settle(&self, listed: &mut Listed) -> Result<(), String> {
         let disputed = core::mem::take(&mut listed.disputed);
         if disputed.is_empty() {
             return Ok(());
         }
-        // The read must know as much as the listing did: a majority of the replicas themselves, and the hints.
-        let (majority, sloppy) = (Some(Level::Quorum), Some(true));
-        let options = Options { r: majority, pr: majority, sloppy, ..Options::default() };
+        // Only a sloppy read sees hints. It sets no PR, which would fail if the replicas have no room for repairs.
+        let options = Options { r: Some(Level::Quorum), sloppy: Some(true), ..Options::default() };
+        let inbox = &self.server.inbox;
+        let knows_less = |key: &Bytes, Sources { replicas, unheard }| {
+            (replicas <= inbox.copies() / 2 || unheard > 0) && !inbox.strong().cover(key)
+        };
         for keys in disputed.chunks(TOGETHER) {
             let node = self.with(options.clone()).for_step();
             let get = |key: &Bytes| node.request(key, Command::Get { context: None });
@@ -307,6 +310,11 @@ impl Handle {
                 keys.iter().zip(node.ask(keys.iter().map(get).collect()).await.unwrap_or_default())
             {
                 let holds = match outcome {
+                    Outcome::Found { sources, .. } | Outcome::Typed { sources, .. }
+                        if knows_less(key, sources) =>
+                    {
+                        continue;
+                    }
                     Outcome::Found { values, is_deleted, .. } => {
                         (!is_deleted && !values.is_empty()).then_some(Holds::Plain)
                     }

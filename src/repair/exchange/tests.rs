@@ -302,3 +302,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_transferred_page_and_its_floor_must_both_be_well_formed() {
+    let is_well_formed = |(swept, series)| {
+        let part = Part { from: (Slot(0), Bytes::default()), to: (Slot(1), Bytes::default()) };
+        let content = Content { part, entries: vec![], unknown: vec![], may_pass: false, next: None };
+        let page = TransferPage { pass: OpId(1), content, swept, is_strained: false };
+        let floor = PageFloor::new(series, [Slot(0)].into_iter(), |_| true);
+        Exchange::TransferredWithFloor { layout: LAYOUT, page, floor }.is_valid()
+    };
+    assert_eq!([(1, 1), (u32::MAX, 1), (1, u32::MAX)].map(is_well_formed), [true, false, false]);
+}

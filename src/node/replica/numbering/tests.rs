@@ -282,3 +282,12 @@ fn a_stamp_assigned_before_the_clock_was_set_back_is_ignored() {
     assert_eq!(stamp(&mut bench), now.wall);
     assert_eq!(bench.out.facts, [Fact::ClockSetBack]);
 }
+
+#[test]
+fn a_node_that_regains_slots_does_not_reuse_its_counters_beyond_the_sweeps() {
+    let mut numbering = Numbering::new(&Bench::new(3).shared.identity, 1);
+    let before = numbering.base();
+    numbering.has_dropped();
+    numbering.gain();
+    assert!(!numbering.is_current && numbering.base() != before);
+}

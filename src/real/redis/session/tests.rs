@@ -11,7 +11,7 @@ use crate::base::limits::SLOTS;
 use crate::causal::types::part::Holds;
 use crate::node::config::Config;
 use crate::node::listing::{Listed, PAGE_MAX};
-use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request};
+use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request, Sources};
 use crate::real::host::inbox::Inbox;
 use crate::real::host::inbox::{self, Event, Outlet};
 use crate::real::redis::commands::strings::condition;
@@ -146,15 +146,23 @@ fn a_deep_pipeline_or_a_slow_reader_delays_further_input() {
 
 /// Regression: a failed read left the guess in place, so a listing could omit a live key or show a deleted one.
 #[tokio::test]
-async fn a_listing_fails_if_a_disputed_key_cannot_be_read() {
+async fn only_a_read_that_knows_as_much_as_the_listing_settles_a_disputed_key() {
     let error = crate::real::redis::reply::error(&Outcome::Rejected(Rejection::Overloaded));
+    let listed = "*1\r\n$1\r\nk\r\n";
+    let missing = |replicas, unheard| {
+        let (sources, (values, context)) = (Sources { replicas, unheard }, Default::default());
+        Outcome::Found { values, is_deleted: false, context, sources }
+    };
     for command in ["SCAN 0\r\n", "KEYS *\r\n"] {
         for (read, expected) in [
-            (shown(Few::default()), "*0\r\n"),
-            (Outcome::Rejected(Rejection::Type { holds: Holds::Plain }), "*1\r\n$1\r\nk\r\n"),
+            (missing(2, 0), "*0\r\n"),
+            (missing(1, 0), listed),
+            (missing(2, 1), listed),
+            (Outcome::Rejected(Rejection::Type { holds: Holds::Plain }), listed),
             (Outcome::Rejected(Rejection::Overloaded), &error),
         ] {
             let mut bench = Bench::new();
+            bench.outlet.set_copies(3);
             bench.session.feed(command.as_bytes(), 0);
             let Some(Event::List { ticket, .. }) = bench.outlet.next(None).await else {
                 panic!("expected a listing")
@@ -164,8 +172,7 @@ async fn a_listing_fails_if_a_disputed_key_cannot_be_read() {
             ticket.answer(Answer::Outcome(Outcome::Listed(page.into())));
             tokio::task::yield_now().await;
             let (request, ticket) = bench.asked().pop().expect("the key must be read");
-            let majority = Some(crate::quorum::tally::Level::Quorum);
-            assert_eq!((request.options.pr, request.options.sloppy), (majority, Some(true)));
+            assert_eq!((request.options.pr, request.options.sloppy), (None, Some(true)));
             ticket.answer(Answer::Outcome(read));
             bench.session.answer(bench.answers.recv().await.expect("the command must get a reply"));
             let output = bench.output();
