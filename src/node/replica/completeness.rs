@@ -489,6 +489,24 @@ mod tests {
     }
 
     #[test]
+    fn a_new_layout_notes_a_vouched_floor_even_while_the_engine_rejects_writes() {
+        let mut bench = Bench::new(3);
+        bench.shared.identity.memory = Memory::Less { since: Generation::nth(4) };
+        bench.replica.store.floor = Floor::new(2, [Slot(7)].into_iter());
+        let value = alloc::vec![0; 1 << 20];
+        while bench.replica.store.engine.put(b"\x02data", Some(&value), &mut bench.disk).is_ok() {}
+        let before = bench.placement.clone();
+        bench.act(|replica, ctx| {
+            let store = &mut replica.store;
+            Completeness::default().relocate(&before, store, ctx);
+            assert_eq!(
+                Completeness::open(ctx.identity, before.id(), store, ctx.disk).noted,
+                Some(before.id())
+            );
+        });
+    }
+
+    #[test]
     fn a_restart_never_extends_the_floor_beyond_its_record() {
         let (mut bench, mut complete) = (Bench::new(3), Completeness::default());
         bench.shared.identity.series = 3;
