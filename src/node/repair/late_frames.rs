@@ -118,7 +118,7 @@ mod tests {
         let behind = SweepProgress { delivered: 0, ..progress };
         bench.hear(outsider, Standing { sweep: behind, ..Standing::default() });
         bench.act(|replica, ctx| {
-            assert!(admits(outsider, &write, &mut sweep.clone(), &mut replica.store, ctx))
+            assert!(admits(outsider, &write, &mut sweep.clone(), &mut replica.store, ctx));
         });
         bench.hear(outsider, Standing { sweep: progress, ..Standing::default() });
         bench.act(|replica, ctx| {
