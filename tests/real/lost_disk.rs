@@ -68,7 +68,11 @@ fn lose_the_only_copy(lost: usize) {
         )
     });
     nodes.iter_mut().for_each(Node::start);
-    nodes.iter().for_each(|node| node.await_members(2));
+    // A node that is still joining already counts as up, but has no only copy yet.
+    let has_settled = |node: &Node| {
+        ["layout 1 is in force members=2", "change is complete"].iter().any(|line| node.log().contains(line))
+    };
+    eventually("a settled cluster", || nodes.iter().all(has_settled).then_some(()));
     let keys: Vec<String> = (0..40).map(|key| format!("k{key}")).collect();
     let count = |node: &Node| {
         let mut client = node.connect();
@@ -96,6 +100,5 @@ fn lose_the_only_copy(lost: usize) {
     fs::remove_dir_all(nodes[lost].data()).expect("it exists");
     configure(&nodes[lost], "[timing]", "[storage]\nabandon_damage = true\n[timing]");
     nodes[lost].start();
-    nodes[lost].await_members(2);
-    assert!((1..keys.len()).contains(&count(&nodes[lost])));
+    eventually("only the other node's keys", || (1..keys.len()).contains(&count(&nodes[lost])).then_some(()));
 }
