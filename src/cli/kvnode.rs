@@ -4,13 +4,13 @@ mod bench;
 mod cluster;
 mod settings;
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::string::String;
-use std::sync::Arc;
+use std::sync::OnceLock;
 use std::vec::Vec;
-use std::{env, eprintln, format, io};
+use std::{env, format, io};
 
 use clap::{Args, Parser, Subcommand};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -198,25 +198,36 @@ fn log_filter(text: &str) -> Result<Targets, String> {
     })
 }
 
+/// Only a node has a log thread, because only a node must keep working, or exit, while standard error is blocked.
+static LOG: OnceLock<LogWriter> = OnceLock::new();
+
+/// Writes a line to standard error. A failure is ignored, because there is nowhere to report it.
+fn complain(text: &str) {
+    let line = format!("{text}\n");
+    let _unreported = match LOG.get() {
+        Some(mut log) => log.write_all(line.as_bytes()),
+        None => io::stderr().write_all(line.as_bytes()),
+    };
+}
+
 /// Runs `kvnode` with the process's command-line arguments.
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let typed = Typed::parse();
-    // Only a node must keep working while standard error is blocked. If it cannot start a thread, it soon says so.
+    // A node that cannot start a thread soon says so.
     let is_node = matches!(typed.command, Command::Serve(_));
-    let log = is_node.then(|| LogWriter::spawn(io::stderr())).and_then(Result::ok).map(Arc::new);
+    let log = is_node.then(|| LogWriter::spawn(io::stderr())).and_then(Result::ok);
+    let log = log.map(|log| LOG.get_or_init(|| log));
     match log_filter(&env::var(config::environment::LOG).unwrap_or_default()) {
         Ok(filter) => {
-            let sink = log.clone().map_or_else(|| BoxMakeWriter::new(io::stderr), BoxMakeWriter::new);
+            let sink =
+                log.map_or_else(|| BoxMakeWriter::new(io::stderr), |log| BoxMakeWriter::new(move || log));
             let lines = fmt::layer().with_writer(sink).with_ansi(io::stderr().is_terminal());
             // Reporting a failed write would panic once the terminal has been closed.
             let lines = lines.log_internal_errors(false);
             tracing_subscriber::registry().with(filter).with(lines).init();
         }
-        Err(complaint) => {
-            eprintln!("{complaint}");
-            return ExitCode::from(BAD_INPUT);
-        }
+        Err(complaint) => return refuse(&complaint),
     }
     let code = match typed.command {
         Command::Serve(typed) => serve(typed),
@@ -272,7 +283,7 @@ fn serve(typed: Serve) -> ExitCode {
 
 /// Reports an invalid configuration.
 fn refuse(report: &str) -> ExitCode {
-    eprintln!("{report}");
+    complain(report);
     ExitCode::from(BAD_INPUT)
 }
 
@@ -302,7 +313,7 @@ fn finish(result: Result<(), impl core::fmt::Display>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("kvnode: {error}");
+            complain(&format!("kvnode: {error}"));
             ExitCode::from(FAILED)
         }
     }

@@ -303,6 +303,12 @@ impl ReadTally {
         self.short(possible, &[KeeperState::Asked, KeeperState::Answered]).is_some()
     }
 
+    /// Returns whether a demand that stand-ins cannot meet depends on replicas that have no space for the result.
+    pub fn depends_on_full(&self) -> bool {
+        let others = self.replicas.all() & !self.full;
+        self.full != 0 && self.demands.iter().any(|demand| demand.knob != Knob::R && !demand.need.met(others))
+    }
+
     /// Returns whether the responses so far can prove that the key does not exist. Such a proof requires responses
     /// either from enough replicas or from all reachable replicas. Responses from keepers alone prove nothing.
     pub fn can_deny(&self) -> bool {

@@ -425,3 +425,21 @@ fn quorum_reads_are_monotonic() {
         }
     });
 }
+
+/// `RENAME` tries such a read first, so a wait for the deadline would delay each one.
+#[test]
+fn a_read_with_pr_fails_at_once_if_full_replicas_refuse_its_result() {
+    let mut table = Table::new(3);
+    for node in [2, 3] {
+        table.disks.get_mut(&node).expect("a disk").set_capacity(Some(0));
+    }
+    for _ in 0..20 {
+        table.put(1, "filler", "v");
+    }
+    table.advance(Duration::from_secs(10));
+    assert_matches!(table.request(1, at(put("key", "value"), Level::One)), Some(Outcome::Written { .. }));
+    let mut read = get("key");
+    read.options.pr = Some(Level::Quorum);
+    assert_matches!(table.request(1, read), Some(Outcome::Rejected(Rejection::Timeout { .. })));
+    assert_eq!(table.get(1, "key").0, ["value"]);
+}

@@ -2,9 +2,10 @@ use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};
 use std::process::Command;
 
+use rustix::io::ioctl_fionbio;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode, wait};
 
 fn node(scratch: &Scratch, more: &str) -> Node {
     let ports = free_ports(2);
@@ -161,4 +162,23 @@ fn a_client_that_does_not_read_its_replies_blocks_only_itself() {
     assert_eq!(other.call(&["SET", "k", "v"]), Value::from("OK"));
     let all = 1000 * "$100000\r\n\r\n".len() as u64 + 100_000_000;
     assert_eq!(std::io::copy(&mut slow.stream.take(all), &mut std::io::sink()).ok(), Some(all));
+}
+
+#[test]
+fn a_node_names_the_limit_on_the_size_of_files() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "");
+    node.start_with(|command| limit(command, "-f 64"));
+    eventually("the exit", || (!node.is_running()).then_some(()));
+    assert!(node.log().contains("ulimit -f"), "{}", node.log());
+}
+
+#[test]
+fn a_node_that_cannot_start_exits_although_standard_error_is_a_full_pipe() {
+    let (_unread, mut pipe) = std::io::pipe().expect("a pipe");
+    ioctl_fionbio(&pipe, true).expect("a pipe has this mode");
+    while pipe.write(&[0]).is_ok() {}
+    ioctl_fionbio(&pipe, false).expect("a pipe has this mode");
+    let mut node = kvnode(&["serve", "/no/such/file.toml"]).stderr(pipe).spawn().expect("a process");
+    assert_eq!(wait(&mut node).code(), Some(2));
 }

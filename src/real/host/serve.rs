@@ -56,6 +56,7 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) ->
     let runtime = Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         signal::survive_hangups()?;
+        signal::survive_large_files()?;
         // The first process in a container would ignore a signal for which it has no handler yet. Any other
         // process dies of it, which also ends a start that hangs.
         let early = (std::process::id() == 1).then(&stop);

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::thread;
 
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -34,6 +35,12 @@ pub fn survive_hangups() -> std::io::Result<()> {
         }
     });
     Ok(())
+}
+
+/// Keeps SIGXFSZ from killing the process without a word. A write beyond `ulimit -f` then fails, and the node says why.
+pub fn survive_large_files() -> std::io::Result<()> {
+    // The handler stays installed after its stream is dropped.
+    signal(SignalKind::from_raw(Signal::XFSZ.as_raw())).map(drop)
 }
 
 fn of(kind: SignalKind) -> impl Future<Output = ()> {

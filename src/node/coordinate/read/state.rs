@@ -217,7 +217,8 @@ impl Read {
             // The client receives the result anyway, because it cannot reconcile the siblings without reading them.
             Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
             Some(goal) if self.is_enough_for_expiry(goal, ctx) => Some(self.found(goal, ctx)),
-            Some(_) => None,
+            // A read of an expired key does not need all of its replicas to store the result.
+            Some(_) => (self.tally.depends_on_full() && !self.asker.is(ctx.me())).then(|| self.failed()),
             None if self.tally.missing_keepers().any(|node| ctx.may_respond(node)) => None,
             None => (self.tally.is_hopeless() || self.tally.complete()).then(|| self.failed()),
         }
