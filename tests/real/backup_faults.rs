@@ -179,6 +179,7 @@ fn a_directory_receives_one_backup_at_a_time_and_an_interrupted_backup_is_replac
         let _unanswered = first.request().expect("the copy begins");
         let leftover = partial.join("wal-0000009999");
         fs::write(&leftover, b"half").expect("it is writable");
+        fs::write(partial.join("inventory.partial"), b"{").expect("it is writable");
         let second = || run(&["backup", text(&target), "--node", &node.client.to_string()]);
         assert_fails(&second(), "another backup is writing to this directory: wait");
         assert!(leftover.exists(), "the second backup must not touch the work of the first");
@@ -291,4 +292,51 @@ fn a_damaged_table_is_backed_up_and_restored_only_on_request() {
     assert!(run(&commands[1]).status.success());
     node.start();
     assert_eq!(node.connect().insist(&["GET", "other"]), Value::from("value"));
+}
+
+#[test]
+fn a_directory_without_its_log_or_layouts_is_neither_backed_up_nor_called_sound() {
+    for (kinds, why) in
+        [(&["current", "manifest", "wal"][..], "log and manifest"), (&["layout"], "layout files")]
+    {
+        let scratch = Scratch::new();
+        let mut node = alone(&scratch);
+        for (path, _) in contents(&node.data()) {
+            if kinds.iter().any(|kind| text(&path).contains(&format!("/{kind}-"))) {
+                fs::remove_file(path).expect("it exists");
+            }
+        }
+        let target = scratch.0.join("backup");
+        assert_fails(&run(&["backup", text(&target), "--node", &node.client.to_string()]), why);
+        node.kill();
+        assert_fails(&verify(&node.data()), "the file is missing");
+    }
+}
+
+#[test]
+fn a_restore_finds_the_members_beyond_a_gap() {
+    let (scratch, ports) = (Scratch::new(), free_ports(4));
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..2], "members = 3");
+    node.start();
+    node.await_members(3);
+    let backup = scratch.0.join("backup");
+    eventually("a backup", || {
+        run(&["backup", text(&backup), "--node", &node.client.to_string()]).status.success().then_some(())
+    });
+    node.kill();
+    fs::remove_dir_all(backup.join("member-2"))
+        .and_then(|()| fs::remove_file(backup.join("inventory.json")))
+        .expect("it exists");
+    fs::remove_dir_all(node.data()).expect("it exists");
+
+    // This member's data would be newer than the backup.
+    let later = node.data().join("member-5");
+    fs::create_dir_all(&later)
+        .and_then(|()| fs::write(later.join("wal-0000000001"), b""))
+        .expect("it is writable");
+    assert_fails(&restore(&node, &backup), "member-5: contains data");
+    fs::remove_dir_all(later).expect("it exists");
+    let output = restore(&node, &backup);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("Only 2 of the 3"), "{output:?}");
+    assert!(node.data().join("member-3/identity-0000000000").exists());
 }

@@ -136,3 +136,16 @@ fn a_node_survives_sighup_and_says_what_needs_a_restart() {
     crate::kit::eventually("a message", || node.log().contains("need a restart").then_some(()));
     assert_eq!(node.terminate().code(), Some(0));
 }
+
+/// Otherwise, a first seed that has lost its disk could skip the wait, and grant locks that are held.
+#[test]
+fn a_founder_keeps_its_clients_waiting_at_each_start_until_it_has_keys() {
+    let (scratch, ports) = (Scratch::new(), free_ports(2));
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    for (command, waits) in [(&["GET", "k"][..], 1), (&["SET", "k", "v"], 2), (&["GET", "k"], 2)] {
+        node.start();
+        node.connect().insist(command);
+        node.kill();
+        assert_eq!(node.log().matches("clients wait").count(), waits);
+    }
+}

@@ -31,8 +31,9 @@ const USERS: &str = "KVNODE_USERS_";
 pub const USER_SETTINGS: [&str; 3] = ["password", "rights", "prefixes"];
 
 /// Settings whose values are always strings, even if they look like numbers.
-const TEXTS: [&str; 11] = [
+const TEXTS: [&str; 12] = [
     "cluster",
+    "node",
     "data",
     "zone",
     "host",
@@ -46,14 +47,13 @@ const TEXTS: [&str; 11] = [
 ];
 /// Settings whose values must not appear in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 45] = [
+const OTHER_SETTINGS: [&str; 44] = [
     "sync",
     "client",
     "peer",
     "http",
     "advertise",
     "advertise_client",
-    "node",
     "members",
     "capacity",
     "seeds",

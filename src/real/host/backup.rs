@@ -50,6 +50,11 @@ pub struct Moment {
 }
 
 impl Moment {
+    /// Returns whether the node is known to be a member.
+    pub fn is_member(&self) -> bool {
+        self.address.is_some() && self.warning.as_deref() != Some(NO_MEMBER)
+    }
+
     /// Returns the contents of the file that holds the active layouts.
     pub fn layouts(&self) -> Option<&str> {
         let is_layout = |name: &str| FileName::parse(name).is_some_and(|file| file.kind == FileKind::Layout);

@@ -56,14 +56,25 @@ async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
 /// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round, but
 /// an attempt to reach a machine that was down may take three rounds to time out and be repeated.
 ///
-/// A node with the default `peer` waits only if it `has_siblings` with a layout, because no other machine can reach it.
-fn client_delay(config: &NodeConfig, look: Look, has_siblings: bool) -> Option<Duration> {
+/// `process` has all members of the process. A node with the default `peer` waits only if one of them has a layout that
+/// it lacks, because no other machine can reach it.
+fn client_delay(config: &NodeConfig, look: Look, process: &[Look]) -> Option<Duration> {
     let node = &config.node;
-    let founds =
-        look.placement().is_none() && node.seeds.first() == Some(&node.address) && node.founders == 1;
+    let waits = match look.placement() {
+        None => config.peer != PEER || process.iter().any(|look| look.placement().is_some()),
+        // The previous start may have ended during the wait.
+        Some(_) => config.peer != PEER && process.iter().copied().all(is_unused),
+    };
     let half_rounds = if config.peer.ip().is_loopback() { 3 } else { 8 };
-    (founds && (config.peer != PEER || has_siblings))
+    (waits && node.seeds.first() == Some(&node.address) && node.founders == 1)
         .then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * half_rounds / 2)
+}
+
+/// Returns whether a node has no keys, and no member on another host.
+fn is_unused(look: Look) -> bool {
+    look.placement().is_none_or(|placement| placement.layout().hosts() == 1)
+        && look.slots().next().is_none()
+        && !look.is_recomputing_trees()
 }
 
 /// Keeps clients away from a first seed that is founding a cluster.
@@ -78,10 +89,10 @@ pub struct ClientHold {
 impl ClientHold {
     /// Returns `None` if the process can accept clients at once. Any of its `members` can be the first seed.
     pub fn new(config: &NodeConfig, members: &[(Look, &Refusals)]) -> Option<ClientHold> {
-        let has_siblings = members.iter().any(|(look, _)| look.placement().is_some());
+        let process = Vec::from_iter(members.iter().map(|&(look, _)| look));
         let (delay, refusals) =
             config.of_members().zip(members).find_map(|(config, &(look, refusals))| {
-                Some((client_delay(&config, look, has_siblings)?, refusals.clone()))
+                Some((client_delay(&config, look, &process)?, refusals.clone()))
             })?;
         let own = config.of_members().map(|member| member.node.address).collect();
         Some(ClientHold { delay, refusals, own })

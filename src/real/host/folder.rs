@@ -41,6 +41,13 @@ pub fn of_members(data: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
+/// Returns the index and directory of each member that has one. Unlike [`of_members`], looks past a gap.
+pub fn present(data: &Path) -> io::Result<Vec<(usize, PathBuf)>> {
+    let count = if data.is_dir() { count_members(data)? } else { 1 };
+    let all = (0..count).map(|index| (index, of_member(data, index)));
+    Ok(all.filter(|(index, path)| *index == 0 || path.is_dir()).collect())
+}
+
 /// Unlike [`Path::is_dir`], does not take an unreadable entry for a missing one.
 fn is_directory(path: &Path) -> io::Result<bool> {
     match path.metadata() {

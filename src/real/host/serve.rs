@@ -38,6 +38,8 @@ use crate::real::redis::traffic::Traffic;
 const GRACE: Duration = Duration::from_millis(500);
 /// How long a stopping node keeps running transactions. The files in `deploy` allow twice as long for a stop.
 const TRANSACTIONS_MAX: Duration = Duration::from_secs(30);
+/// How often a stopping node checks on commands whose connections have closed.
+const RECHECK: Duration = Duration::from_millis(10);
 /// How long peers are given to learn that this node is shutting down.
 const NOTICE: Duration = Duration::from_millis(200);
 /// The time allowed for sending the final frames.
@@ -167,19 +169,25 @@ impl Process {
     }
 }
 
-/// Waits up to `patience` for the last `requests`, and longer while a transaction runs or a pipeline advances. Their
-/// queued commands run one after another, and would otherwise be left half applied.
+/// Waits up to `patience` for the last `requests`, and longer while a transaction runs, or a pipeline or multi-step
+/// command advances. Their steps run one after another, and would otherwise be left half applied.
 async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
-    let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.dequeued.get());
+    let requests = async {
+        requests.await;
+        while traffic.tasks.any() {
+            tokio::time::sleep(RECHECK).await;
+        }
+    };
+    let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.steps.get());
     while tokio::time::timeout(patience, &mut requests).await.is_err()
-        && (traffic.transactions.any() || done < traffic.dequeued.get())
+        && (traffic.transactions.any() || done < traffic.steps.get())
     {
         if began.elapsed() > TRANSACTIONS_MAX {
             return warn!(
-                "stopping in the middle of a transaction or pipeline, which remains partly applied"
+                "stopping in the middle of a transaction, pipeline or command, which remains partly applied"
             );
         }
-        done = traffic.dequeued.get();
+        done = traffic.steps.get();
     }
 }
 
@@ -310,16 +318,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_stop_waits_for_a_command_whose_connection_has_closed() {
+        let traffic = Traffic::default();
+        let running = traffic.tasks.begin();
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            drop(running);
+        });
+        drain(async {}, TRANSACTIONS_MAX, &traffic).await;
+        assert!(!traffic.tasks.any());
+    }
+
+    #[tokio::test]
     async fn a_stop_waits_for_a_pipeline_but_not_for_a_stalled_client() {
         let traffic = Traffic::default();
         let pipeline = async {
             for _ in 0..20 {
-                traffic.dequeued.add(1);
+                traffic.steps.add(1);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             core::future::pending::<()>().await;
         };
         drain(pipeline, Duration::from_millis(30), &traffic).await;
-        assert_eq!(traffic.dequeued.get(), 20);
+        assert_eq!(traffic.steps.get(), 20);
     }
 }

@@ -4,6 +4,8 @@
 //! no authentication, a complete request counts as proof, and there is no deadline. When a port is at its connection
 //! limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A flood from one
 //! network therefore displaces only that network's connections.
+//!
+//! A client that has closed its side of a connection becomes a stranger again, because it has probably gone.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,9 +40,25 @@ pub struct Proof {
 
 impl Proof {
     /// Removes the connection from the list of strangers.
-    pub fn accept(self) {
+    pub fn accept(self) -> Known {
         self.strangers.lock().remove(self.network, self.number);
         let _closing = self.proved.send(());
+        Known { strangers: self.strangers, network: self.network }
+    }
+}
+
+/// A connection that is no longer a stranger.
+#[derive(Debug)]
+pub struct Known {
+    strangers: Strangers,
+    network: IpAddr,
+}
+
+impl Known {
+    /// Returns the connection to the list of strangers, and waits until it is evicted.
+    pub async fn lapse(self) {
+        let (_unused, stranger) = self.strangers.enter(self.network);
+        stranger.must_leave(None).await;
     }
 }
 

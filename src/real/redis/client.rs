@@ -1,5 +1,6 @@
 //! Client connections. Each connection consists of a socket and a [`Session`].
 
+use std::boxed::Box;
 use std::format;
 use std::io;
 use std::pin::pin;
@@ -15,7 +16,7 @@ use tracing::debug;
 
 use crate::real::host::inbox::Answers;
 use crate::real::host::socket::Stream;
-use crate::real::host::strangers::Proof;
+use crate::real::host::strangers::{Known, Proof};
 use crate::real::redis::budget::EVICTED;
 use crate::real::redis::clients::Ends;
 use crate::real::redis::server::Server;
@@ -79,6 +80,7 @@ impl Clients {
             long_pipeline: None,
             session: Session::new(self.0, ends, replies),
             proof: Some(proof),
+            known: None,
             answers,
             transport,
             input: Vec::new(),
@@ -86,7 +88,7 @@ impl Clients {
             output: Vec::new(),
             written: 0,
             unread: None,
-            ended: false,
+            ended: None,
             gone_since: None,
             rests_until: None,
         };
@@ -168,6 +170,7 @@ struct Connection {
     session: Session,
     /// The handle for reporting that the client is no longer a stranger, or `None` once that has been reported.
     proof: Option<Proof>,
+    known: Option<Known>,
     answers: UnboundedReceiver<Answers>,
     transport: Transport,
     /// The bytes read from the client. The session has consumed the first `used` bytes.
@@ -178,8 +181,9 @@ struct Connection {
     written: usize,
     /// While replies are waiting: when the client last made progress, and the bytes received or consumed since.
     unread: Option<(Instant, usize)>,
-    /// Whether the client has half-closed the connection.
-    ended: bool,
+    /// When the client half-closed the connection, or last received a reply after that. Until a reply is sent, a client
+    /// that has timed out and gone looks the same, so the connection ends after [`STALL`] without a reply.
+    ended: Option<Instant>,
     /// Since when replies can no longer be delivered. As in Redis, the commands that have arrived still run, but only
     /// for [`STALL`]: during an outage, each may take a whole timeout, and abandoned connections would pile up.
     gone_since: Option<Instant>,
@@ -203,6 +207,7 @@ impl Connection {
 
     async fn run(&mut self, patience: Duration, mut stop: watch::Receiver<bool>) -> io::Result<()> {
         let mut stopping = pin!(stop.wait_for(|&stop| stop));
+        let mut eviction = None;
         loop {
             while self.turn()? {
                 tokio::task::yield_now().await;
@@ -212,10 +217,13 @@ impl Connection {
                 self.rests_until = Some(Instant::now() + rest);
             }
             // A client may half-close the connection, as `nc` does, and still wait for its replies.
-            let over = self.session.is_closing() || self.ended;
+            let over = self.session.is_closing() || self.ended.is_some();
             if over && self.session.is_idle() && self.output.is_empty() {
                 end(&mut self.transport).await?;
-                return if self.ended { Ok(()) } else { discard(&mut self.transport).await };
+                return if self.ended.is_some() { Ok(()) } else { discard(&mut self.transport).await };
+            }
+            if let Some(known) = self.known.take_if(|_| self.ended.is_some()) {
+                eviction = Some(Box::pin(known.lapse()));
             }
             // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
             let is_full = self.input.len() - self.used >= self.ahead_max().max(self.session.needed());
@@ -224,12 +232,13 @@ impl Connection {
                 is_full && !self.output.is_empty() && self.session.is_known() && self.long_pipeline.is_none();
             self.input.reserve(if room { READ } else { 0 });
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
-            let gives_up = self.gone_since.map(|since| since + patience);
+            let gives_up = self.gone_since.or(self.ended).map(|since| since + patience);
             let patience = patience.saturating_sub(self.unread_for());
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
                 () = sleep_until(gives_up), if gives_up.is_some() => return Err(io::ErrorKind::TimedOut.into()),
+                Some(()) = async { Some(eviction.as_mut()?.await) } => return Ok(()),
                 Some(answers) = self.answers.recv() => {
                     self.session.answer(answers);
                     while let Ok(answers) = self.answers.try_recv() {
@@ -247,7 +256,7 @@ impl Connection {
                     Ok(Exchanged::Received(bytes)) => {
                         self.traffic.received.add(bytes);
                         self.note_progress(bytes);
-                        self.ended = bytes == 0;
+                        self.ended = (bytes == 0).then(Instant::now);
                     }
                 },
                 permit = acquire(&self.pipelines), if wants_more => self.long_pipeline = permit,
@@ -272,7 +281,9 @@ impl Connection {
     /// Gives up on sending. After a reset, reading continues until it fails too, because the kernel may hold commands.
     fn note_failure(&mut self, error: &io::Error) {
         let is_reset = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
-        self.ended |= self.gone_since.is_some() || !is_reset;
+        if self.gone_since.is_some() || !is_reset {
+            self.ended.get_or_insert_with(Instant::now);
+        }
         self.gone_since.get_or_insert_with(Instant::now);
     }
 
@@ -308,7 +319,7 @@ impl Connection {
             // The proof precedes the reply, so a client that has received a reply is never evicted.
             let has_spoken = taken > 0 || matches!(self.transport, Transport::Tls(_));
             if let Some(proof) = self.proof.take_if(|_| has_spoken && self.session.has_been_known()) {
-                proof.accept();
+                self.known = Some(proof.accept());
             }
             let before = self.output.len();
             self.session.write(&mut self.output);
@@ -361,7 +372,7 @@ impl Connection {
     fn wrote(&mut self, bytes: usize) {
         self.traffic.sent.add(bytes);
         self.written += bytes;
-        self.unread = None;
+        (self.unread, self.ended) = (None, self.ended.map(|_| Instant::now()));
         if self.long_pipeline.is_some() && self.session.account().is_budget_tight() {
             self.rests_until = Some(Instant::now() + PIPELINE_REST);
         }
@@ -395,6 +406,15 @@ mod tests {
     }
 
     async fn client_with(patience: Duration, inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
+        client_among(&Strangers::default(), patience, inbox, stop).await
+    }
+
+    async fn client_among(
+        strangers: &Strangers,
+        patience: Duration,
+        inbox: &Inbox,
+        stop: &watch::Receiver<bool>,
+    ) -> Stream {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = Listener::open("clients", any).await.expect("a port is available");
         let address = listener.address().expect("the port is open").to_string();
@@ -402,7 +422,7 @@ mod tests {
         let (served, from) = listener.accept().await.expect("the client has connected");
         let node = Config::new(Default::default(), crate::base::id::Address("a:1".into()));
         let clients = Clients(Server::new(inbox.clone(), node.into(), Default::default()));
-        let (proof, _) = Strangers::default().enter(from.ip());
+        let (proof, _) = strangers.enter(from.ip());
         tokio::spawn(clients.converse(served, proof, patience, stop.clone()));
         client
     }
@@ -450,6 +470,43 @@ mod tests {
         client.peek(&mut [0]).await.expect("the node replies");
         drop((client, stop));
         tokio::time::timeout(PATIENCE * 50, keep.closed()).await.expect("the connection ends");
+    }
+
+    #[tokio::test]
+    async fn a_half_closed_connection_lasts_only_while_its_commands_advance() {
+        let (inbox, mut outlet) = inbox::new();
+        let (_keep, stop) = watch::channel(false);
+        let mut client = client_with(PATIENCE * 5, &inbox, &stop).await;
+        client.write_all(&b"INCR k\r\n".repeat(9)).await.expect("the connection is open");
+        client.shutdown().await.expect("the connection is open");
+        let mut replies = String::new();
+        let all = async {
+            for _ in 0..8 {
+                tokio::time::sleep(PATIENCE).await;
+                next(&mut outlet).await;
+            }
+            client.read_to_string(&mut replies).await.expect("the replies are text");
+        };
+        tokio::time::timeout(PATIENCE * 100, all).await.expect("the connection ends");
+        assert_eq!(replies.lines().count(), 8, "{replies}");
+    }
+
+    #[tokio::test]
+    async fn a_client_that_has_given_up_on_its_command_makes_room_for_a_new_one() {
+        let (inbox, _outlet) = inbox::new();
+        let (strangers, (keep, stop)) = (Strangers::default(), watch::channel(false));
+        let mut client = client_among(&strangers, STALL, &inbox, &stop).await;
+        client.write_all(b"INCR k\r\n").await.expect("the connection is open");
+        tokio::time::sleep(PATIENCE / 4).await;
+        assert!(!strangers.make_room(), "the client is still waiting");
+        drop((client, stop));
+        let evicted = async {
+            while !strangers.make_room() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            keep.closed().await;
+        };
+        tokio::time::timeout(STALL / 3, evicted).await.expect("the connection ends");
     }
 
     #[tokio::test]

@@ -205,6 +205,7 @@ impl Handle {
                 .iter()
                 .any(|outcome| matches!(outcome, Outcome::Written { .. } | Outcome::Unknown { .. }));
             self.written.fetch_or(has_written, Ordering::Relaxed);
+            self.server.traffic.steps.add(some.iter().any(|it| matches!(it, Outcome::Written { .. })).into());
             let bytes: usize = some.iter().map(read_bytes).sum();
             // A write that has been applied must not fail.
             if bytes > 0 && self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {

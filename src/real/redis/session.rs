@@ -201,6 +201,8 @@ impl Session {
                         self.starting = bytes + args.len() * size_of::<Bytes>();
                         let strong = strong.get_or_insert_with(|| self.server.inbox.strong());
                         if !self.accept(&args, bytes, strong) {
+                            // Parsing a long command again after each reply would take quadratic time.
+                            self.waits_for_all |= args.len() > OPEN_MAX;
                             break;
                         }
                         commands += 1;
@@ -269,7 +271,7 @@ impl Session {
             (self.reserved, self.starting) = (Some(command.seq), command.bytes);
             let has_begun =
                 self.begin(interpret(&words, &self.user, &strong), &words, command.bytes, &strong);
-            self.server.traffic.dequeued.add(has_begun.into());
+            self.server.traffic.steps.add(has_begun.into());
             has_begun
         });
         (self.deferred, self.reserved) = (deferred, None);
@@ -684,7 +686,9 @@ impl Session {
             touches.iter().find(|touch| touch.writes_strong(&strong)).and_then(Touch::key).cloned();
         let timeout = task.options.timeout;
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
+        let counted = self.server.traffic.tasks.begin();
         tokio::spawn(async move {
+            let _counted = counted;
             // By now, the session no longer charges for the same bytes.
             handle.charge.add(bytes);
             let (handle, turns) = handle.in_lanes(lanes);

@@ -29,7 +29,7 @@ pub struct Running(Arc<()>);
 
 impl Running {
     /// Counts a task as running until the result is dropped.
-    pub fn begin(&self) -> impl Drop + use<> {
+    pub fn begin(&self) -> impl Drop + Send + use<> {
         self.0.clone()
     }
 
@@ -43,8 +43,10 @@ impl Running {
 pub struct Traffic {
     /// The number of commands received from clients, including those that failed.
     pub commands: Count,
-    /// The number of commands that have run after waiting in a transaction or being deferred in a pipeline.
-    pub dequeued: Count,
+    /// Grows whenever a transaction, a deferred command or a multi-step command advances.
+    pub steps: Count,
+    /// The multi-step commands, including the transactions. They can outlive their connections.
+    pub tasks: Running,
     pub transactions: Running,
     /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,

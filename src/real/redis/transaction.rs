@@ -238,7 +238,7 @@ impl Transaction {
         let (mut replies, mut room) = (std::vec![Value::Null; self.queue.len()], REPLIES_MAX);
         let mut record = |(place, reply): (usize, Value)| {
             replies[place] = kept(reply, &mut room, &charge);
-            handle.server.traffic.dequeued.add(1);
+            handle.server.traffic.steps.add(1);
         };
         if handle.server.settings.transactions == Transactions::Pipelined && !self.has_scripts {
             self.run_in_waves(&handle, record).await?;

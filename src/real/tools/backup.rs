@@ -15,8 +15,9 @@ mod target;
 
 use std::collections::BTreeSet;
 use std::format;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::string::{String, ToString};
 use std::thread;
@@ -35,7 +36,7 @@ use crate::node::cluster::notes::Notes;
 use crate::node::identity;
 use crate::node::open::OpenError;
 use crate::real::host::backup::{Moment, NO_MEMBER};
-use crate::real::host::disk::{LOCK, RealDisk, create_private};
+use crate::real::host::disk::{LOCK, RealDisk};
 use crate::real::host::folder;
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder, write};
 use crate::real::tools::backup::inventory::Inventory;
@@ -111,7 +112,7 @@ fn has_emptied_member(moments: &[Moment]) -> bool {
 /// Returns the nodes whose directories are in a copy, and the newest layout that any of them knows.
 pub fn roster(copy: &Path) -> io::Result<(Vec<NodeId>, Option<Layout>)> {
     let (mut nodes, mut layouts) = (Vec::new(), Vec::new());
-    for member in folder::of_members(copy)? {
+    for (_, member) in folder::present(copy)? {
         let identity = identity::read(&mut ReadOnly::new(&member));
         let identity = identity.map_err(|cause| error(ErrorKind::Other, &member, OpenError::from(cause)))?;
         nodes.extend(identity.map(|identity| identity.node));
@@ -136,7 +137,7 @@ pub enum Made<'a> {
 /// Returns the summary to print for a copy. `doubt` is the reason why the copy cannot be called verified, if any.
 pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
-    for member in folder::of_members(target)? {
+    for (_, member) in folder::present(target)? {
         found.extend(look(&member, false)?.files);
     }
     let (files, bytes) = (found.len(), found.iter().map(|(_, bytes)| bytes).sum::<u64>());
@@ -179,7 +180,7 @@ pub fn report(target: &Path, made: Made, doubt: Option<&str>, as_json: bool) -> 
 /// used an older one.
 pub fn layout_of(copy: &Path) -> io::Result<(u32, bool)> {
     let (mut newest, mut oldest) = (0, u32::MAX);
-    for member in folder::of_members(copy)? {
+    for (_, member) in folder::present(copy)? {
         let versions = history_of(&member)?.map_or((0, 0), |history| history.versions());
         (newest, oldest) = (newest.max(versions.0), oldest.min(versions.1));
     }
@@ -235,9 +236,16 @@ fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
 fn copy_members(node: &Remote, before: &[Moment], partial: &Path, salvages: bool) -> io::Result<()> {
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
-        create_private(&target).map_err(|cause| {
-            error(ErrorKind::Other, &target, format!("{cause}; choose a directory that this user may create"))
-        })?;
+        // An existing entry could be another user's link to a node's data.
+        if index > 0 {
+            DirBuilder::new().mode(0o700).create(&target).map_err(|cause| {
+                error(
+                    ErrorKind::Other,
+                    &target,
+                    format!("{cause}; choose a directory that only this user writes to"),
+                )
+            })?;
+        }
         copy(node, index, &target, salvages)?;
     }
     // If a slot moved between two members while their directories were being copied, it might be missing from both
@@ -281,6 +289,8 @@ fn check_log(moment: &Moment, partial: &Path) -> io::Result<()> {
     let what = match (found.end, found.findings.first()) {
         (Some(end), _) if Some(end.0) < moment.durable => "the end of the node's log is damaged".into(),
         (None, Some(it)) => format!("{} is damaged at byte {}: {}", it.file, it.offset, it.what),
+        (None, None) => "the node's log and manifest are missing".into(),
+        _ if moment.layouts().is_none() && moment.is_member() => "the node's layout files are missing".into(),
         _ => return Ok(()),
     };
     // A build that does not send its position does not verify its log when it stops, either.

@@ -26,6 +26,9 @@ pub fn add_own(found: &mut Inspection, disk: &mut dyn Disk) {
     };
     // A node's disk stays new until the node has joined a cluster. Before then, the node may have no layout.
     let is_new = matches!(identity, Ok(Some(identity)) if identity.memory == Memory::New);
+    if flaw.is_none() && !is_new && found.end.is_none() && found.findings.is_empty() {
+        found.findings.push(finding(FileName::new(FileKind::Current, 0), MISSING));
+    }
     let identity = flaw.map(|what| finding(FileName::new(FileKind::Identity, 0), what));
     for (kind, finding) in [(FileKind::Identity, identity), (FileKind::Layout, of_layout(disk, !is_new))] {
         let size =

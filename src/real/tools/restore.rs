@@ -52,26 +52,24 @@ pub fn run(
     {
         return Err(error(ErrorKind::InvalidData, backup, format!("{flaw}; use another backup. {SALVAGE}")));
     }
-    let members = folder::of_members(backup)?;
-    if members.len() > config.members.into() {
-        let what =
-            format!("the backup has {0} members: set `members = {0}` in the configuration", members.len());
+    let members = folder::present(backup)?;
+    let needed = members.last().map_or(0, |(index, _)| index + 1);
+    if needed > config.members.into() {
+        let what = format!("the backup has {needed} members: set `members = {needed}` in the configuration");
         return Err(error(ErrorKind::InvalidInput, backup, what));
     }
     let configs: Vec<NodeConfig> = config.of_members().collect();
     // The directory locks are held until the restore has finished.
-    let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
+    let locks = members.iter().map(|(index, backup)| prepare(backup, &configs[*index]));
     let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     // A member that was added after the backup has a newer layout, under which the restored members would drop keys.
-    for later in configs.iter().skip(members.len()).filter(|config| config.data.is_dir()) {
-        check_empty(&later.data)?;
-    }
+    folder::present(&config.data)?.iter().try_for_each(|(_, member)| check_empty(member))?;
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     if !is_whole_cluster {
         check_has_peers(backup)?;
     }
-    let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
-    for (index, (backup, target)) in targets().enumerate() {
+    for &(index, ref backup) in &members {
+        let target = &configs[index].data;
         copy(backup, target)?;
         inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
         verify(target, salvages, UNUSABLE)?;
@@ -79,7 +77,7 @@ pub fn run(
     }
     // The identities are written last, ending with the first member's. A process cannot start without the first
     // member's identity, so it can never start from an incomplete copy.
-    for (member, disk) in members.iter().zip(&mut disks).rev() {
+    for ((_, member), disk) in members.iter().zip(&mut disks).rev() {
         let taken = match inventory.as_ref() {
             Some(inventory) => inventory.taken,
             None => path_of(member, FileName::new(FileKind::Identity, 0)).metadata()?.modified()?,

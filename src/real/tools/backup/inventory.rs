@@ -22,6 +22,9 @@ use crate::real::tools::backup::files::{error, files, path_of, sync_folder, writ
 /// one that an older release made, since neither has an inventory.
 pub const UNFINISHED: &str = "unfinished";
 
+/// The inventory's name while it is being written. Under its final name, it marks the backup as finished.
+pub const DRAFT: &str = "inventory.partial";
+
 /// The last resort for a backup that differs from its inventory.
 pub const SALVAGE: &str = "If there is no other, delete the backup's inventory.json to restore what remains";
 
@@ -59,7 +62,8 @@ impl Inventory {
     }
 
     pub fn save(&self, backup: &Path) -> io::Result<()> {
-        write(&mut &serde_json::to_vec_pretty(self)?[..], &backup.join(INVENTORY))?;
+        write(&mut &serde_json::to_vec_pretty(self)?[..], &backup.join(DRAFT))?;
+        fs::rename(backup.join(DRAFT), backup.join(INVENTORY))?;
         sync_folder(backup)
     }
 
@@ -92,8 +96,9 @@ impl Inventory {
     /// Describes the first member whose directory is missing from `backup` or does not belong there.
     pub fn check_members(&self, backup: &Path) -> io::Result<Option<String>> {
         let (found, listed) = (folder::of_members(backup)?.len(), self.members.len());
+        let found = if found == listed { folder::count_members(backup)? } else { found };
         let what = if found < listed { "is missing" } else { "is not in the inventory" };
-        let member = folder::of_member(backup, found.min(listed));
+        let member = folder::of_member(backup, if found < listed { found } else { found - 1 });
         Ok((found != listed).then(|| format!("the directory {} {what}", member.display())))
     }
 

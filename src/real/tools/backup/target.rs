@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use crate::real::host::disk::LOCK;
 use crate::real::host::folder::{self, INVENTORY, LOST_AND_FOUND};
 use crate::real::tools::backup::files::{error, files, path_of, sync_folder};
-use crate::real::tools::backup::inventory::UNFINISHED;
+use crate::real::tools::backup::inventory::{DRAFT, UNFINISHED};
+
+const WRITABLE_BY_ALL: u32 = 0o002;
 
 #[derive(Debug)]
 pub struct Target {
@@ -87,10 +89,13 @@ impl Target {
     fn lock(&self) -> io::Result<File> {
         let path = self.partial.join(UNFINISHED);
         let open = |()| File::options().create(true).truncate(false).write(true).open(&path);
-        let lock = folder::create(&self.partial).and_then(open).map_err(|cause| {
-            let what = format!("{cause}; choose a directory that this user may create or write to");
-            error(ErrorKind::Other, &self.partial, what)
-        })?;
+        let lock = folder::create(&self.partial)
+            .and_then(|()| check_owner(&self.partial))
+            .and_then(open)
+            .map_err(|cause| {
+                let what = format!("{cause}; choose a directory that this user may create or write to");
+                error(ErrorKind::Other, &self.partial, what)
+            })?;
         // The previous holder may have moved or removed the file since it was opened here.
         let opened = lock.metadata()?.ino();
         match lock.try_lock() {
@@ -134,6 +139,7 @@ impl Target {
             _ => Ok(()),
         };
         remove(self.partial.join(INVENTORY))?;
+        remove(self.partial.join(DRAFT))?;
         for member in folder::of_members(&self.partial)?.iter().rev() {
             if *member != self.partial && member.is_symlink() {
                 return Err(error(
@@ -165,6 +171,19 @@ impl Target {
         sync_folder(
             self.path.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new(".")),
         )
+    }
+}
+
+/// Refuses a directory that any user could have created, and that belongs to another user. That user could put links to
+/// a node's data into it.
+fn check_owner(path: &Path) -> io::Result<()> {
+    let (owner, parent) = (path.metadata()?.uid(), path.join("..").metadata()?);
+    let is_trusted = [0, parent.uid(), rustix::process::geteuid().as_raw()].contains(&owner);
+    match parent.mode() & WRITABLE_BY_ALL != 0 && !is_trusted {
+        true => {
+            Err(io::Error::other("another user has created it in a directory that everyone can write to"))
+        }
+        false => Ok(()),
     }
 }
 
