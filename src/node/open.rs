@@ -6,7 +6,7 @@ use core::fmt;
 use crate::base::id::Slot;
 use crate::base::id::{ClusterId, NodeId};
 use crate::base::rng::Stream;
-use crate::disk::DiskError;
+use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::member::meter::LoadMeter;
 use crate::node::arrivals::Arrivals;
 use crate::node::clocks::PeerClocks;
@@ -20,7 +20,7 @@ use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
-use crate::node::identity::{self, Identity, IdentityError, IdentityFlaw};
+use crate::node::identity::{self, Identity, IdentityError, IdentityFlaw, Memory};
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
@@ -48,7 +48,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         let is_damage = matches!(error, IdentityError::Flawed(IdentityFlaw::Damaged | IdentityFlaw::Missing));
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
     })?;
-    let (mut store, recovery) = open_store(&config, env)?;
+    let (mut store, recovery) = open_store(&config, &identity, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
     let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
     if let Some(notes) = &notes
@@ -127,8 +127,9 @@ fn origin(identity: &Identity, cluster: &Cluster, completeness: &Completeness, e
     Origin::new(received, known.filter(|&node| node != identity.node), env.now.mono + LAYOUT_AWAITED)
 }
 
-fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
-    let opened = Engine::open_keeping(config.storage.clone(), &IRREPLACEABLE, env.disk);
+fn open_store(config: &Config, identity: &Identity, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
+    let opened = check_store_exists(identity, env.disk)
+        .and_then(|()| Engine::open_keeping(config.storage.clone(), &IRREPLACEABLE, env.disk));
     let (engine, recovery) = opened.map_err(|error| {
         let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
@@ -136,6 +137,16 @@ fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenE
     })?;
     let store = Store::new(engine, config.limits.counted_at_start, env.disk)?;
     Ok((store, recovery))
+}
+
+/// Refuses a directory in which only the node's own files are left. The engine would create an empty store, and the node
+/// would vouch for it with its old identity: it would report its keys as missing and forget its votes.
+fn check_store_exists(identity: &Identity, disk: &mut dyn Disk) -> Result<(), storage::OpenError> {
+    let file = FileName::new(FileKind::Current, 0);
+    if identity.memory == Memory::New || disk.list()?.contains(&file) {
+        return Ok(());
+    }
+    Err(storage::OpenError::Corrupt { file, offset: 0, what: "the file is missing" })
 }
 
 /// Discards the saved trees after a crash during a transfer. Until an ingestion is pinned, damage to the end of the

@@ -210,6 +210,22 @@ fn a_node_with_a_damaged_or_missing_identity_refuses_to_start() {
 }
 
 #[test]
+fn a_member_that_has_lost_its_store_but_not_its_identity_refuses_to_start() {
+    let mut table = Table::new(3);
+    table.fill(3, "value");
+    let config = table.crash(1);
+    let disk = table.disks.get_mut(&1).expect("a disk");
+    for file in disk.list().expect("the disk works") {
+        if !matches!(file.kind, FileKind::Identity | FileKind::Layout) {
+            disk.remove(file).expect("the file exists");
+        }
+    }
+    for _ in 0..2 {
+        assert_matches!(table.boot(config.clone()), Err(OpenError::Storage(_)));
+    }
+}
+
+#[test]
 fn a_frame_from_a_stale_generation_is_rejected() {
     let mut table = Table::new(3);
     let old = table.nodes[&1].sender();

@@ -9,7 +9,8 @@ use kvsim::real::host::folder;
 use serde_json::json;
 
 use crate::backup::{back_up, restore, run, text};
-use crate::kit::{Node, Scratch, Value, contents, eventually, free_ports, kvnode, refused};
+use crate::kit::{Node, Scratch, Value, contents, eventually, free_ports, free_range, kvnode, refused};
+use crate::members::turn;
 
 /// Returns a running node whose log holds one write.
 fn alone(scratch: &Scratch) -> Node {
@@ -315,8 +316,8 @@ fn a_directory_without_its_log_or_layouts_is_neither_backed_up_nor_called_sound(
 
 #[test]
 fn a_restore_finds_the_members_beyond_a_gap() {
-    let (scratch, ports) = (Scratch::new(), free_ports(4));
-    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..2], "members = 3");
+    let (_turn, scratch, peer) = (turn(), Scratch::new(), free_range(3));
+    let mut node = Node::new(scratch.0.join("n"), free_ports(1)[0], peer, &[peer], "members = 3");
     node.start();
     node.await_members(3);
     let backup = scratch.0.join("backup");

@@ -51,6 +51,12 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     ports.filter(|&port| is_free(port)).take(count).collect()
 }
 
+/// Returns the first of `count` consecutive free ports.
+pub fn free_range(count: usize) -> u16 {
+    let mut drawn = std::iter::repeat_with(|| free_ports(count));
+    drawn.find(|ports| ports.is_sorted_by(|a, b| a + 1 == *b)).expect("the search is unbounded")[0]
+}
+
 /// The probe must not listen. A child that another test is spawning holds a copy of the socket for a moment, and would
 /// accept and then reset a connection that is meant for the node.
 fn is_free(port: u16) -> bool {

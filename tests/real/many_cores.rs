@@ -7,18 +7,14 @@ use kvsim::real::host::backup::Moment;
 use kvsim::real::host::quarantine::MARKER;
 
 use crate::backup::{back_up, replace};
-use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, held, kvnode};
+use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports, free_range, held, kvnode};
 use crate::members::{cluster, turn};
 
 const KEYS: usize = 100;
 
 /// Returns `count` processes, each with two members.
 fn processes(scratch: &Scratch, count: usize) -> Vec<Node> {
-    let pair = || {
-        let mut pairs = std::iter::repeat_with(|| free_ports(2));
-        pairs.find(|pair| pair[1] == pair[0] + 1).expect("the search is unbounded")[0]
-    };
-    let peers: Vec<u16> = (0..count).map(|_| pair()).collect();
+    let peers: Vec<u16> = (0..count).map(|_| free_range(2)).collect();
     let process = |(number, &peer): (usize, &u16)| {
         Node::new(scratch.0.join(format!("p{number}")), free_ports(1)[0], peer, &peers[..1], "members = 2")
     };

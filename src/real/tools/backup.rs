@@ -290,7 +290,11 @@ fn check_log(moment: &Moment, partial: &Path) -> io::Result<()> {
         (Some(end), _) if Some(end.0) < moment.durable => "the end of the node's log is damaged".into(),
         (None, Some(it)) => format!("{} is damaged at byte {}: {}", it.file, it.offset, it.what),
         (None, None) => "the node's log and manifest are missing".into(),
-        _ if moment.layouts().is_none() && moment.is_member() => "the node's layout files are missing".into(),
+        _ if moment.layouts().is_none() && moment.is_member() => {
+            let what =
+                "the node's layout files are missing: restart the node, which writes them again, and retry";
+            return Err(error(ErrorKind::InvalidData, &moment.folder, what));
+        }
         _ => return Ok(()),
     };
     // A build that does not send its position does not verify its log when it stops, either.
