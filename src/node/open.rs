@@ -139,8 +139,8 @@ fn open_store(config: &Config, identity: &Identity, env: &mut Env) -> Result<(St
     Ok((store, recovery))
 }
 
-/// Refuses a directory in which only the node's own files are left. The engine would create an empty store, and the node
-/// would vouch for it with its old identity: it would report its keys as missing and forget its votes.
+/// Refuses a directory in which only the node's own files are left. The engine would create an empty store, and the
+/// node would vouch for it with its old identity: it would report its keys as missing and forget its votes.
 fn check_store_exists(identity: &Identity, disk: &mut dyn Disk) -> Result<(), storage::OpenError> {
     let file = FileName::new(FileKind::Current, 0);
     if identity.memory == Memory::New || disk.list()?.contains(&file) {

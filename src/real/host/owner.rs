@@ -160,7 +160,8 @@ impl Owner {
             self.publish();
             self.links.flush();
             let look = self.node.look();
-            self.links.renew_stalled(std::time::Instant::now(), |node| look.reaches(node));
+            let seeks_cluster = look.placement().is_none();
+            self.links.renew_stalled(std::time::Instant::now(), seeks_cluster, |node| look.reaches(node));
             let is_reached = |milestone| match milestone {
                 Milestone::PeerHeard => !look.awaits_peers(self.clock.now()),
                 Milestone::ForwardsEnded => !look.owes_outcomes() && !self.parked.has_forwards(),

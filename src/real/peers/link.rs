@@ -11,6 +11,7 @@
 //! peer does not reply.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Arguments;
 use std::io;
 use std::net::SocketAddr;
 use std::string::ToString;
@@ -119,6 +120,10 @@ impl Queue {
         self.frames().is_empty()
     }
 
+    fn is_for_seed(&self) -> bool {
+        !self.has_node.load(Ordering::Relaxed)
+    }
+
     async fn stalls(&self) {
         tokio::time::sleep(STALL).await;
         self.renew.notified().await;
@@ -199,10 +204,15 @@ impl Links {
 
     /// Replaces the connection to each peer that has not replied for a while. Call this method often. A node
     /// shares its link with its dead predecessors at the same address, so one reply is enough.
-    pub fn renew_stalled(&mut self, now: Instant, replies: impl Fn(NodeId) -> bool) {
+    ///
+    /// A node that `seeks_cluster` also replaces the connections to its seeds. A load balancer may have sent them to
+    /// this node itself, or to another one without a layout.
+    pub fn renew_stalled(&mut self, now: Instant, seeks_cluster: bool, replies: impl Fn(NodeId) -> bool) {
         if now < self.unresponsive.0 + STALL {
             return;
         }
+        let seeds = self.links.values().filter(|link| seeks_cluster && link.queue.is_for_seed());
+        seeds.for_each(|link| link.queue.renew.notify_waiters());
         let replying = self.nodes.iter().filter(|(node, _)| replies(**node));
         let alive: BTreeSet<&Address> = replying.map(|(_, address)| address).collect();
         let stalled = self.nodes.iter().filter(|(_, address)| !alive.contains(address));
@@ -227,7 +237,7 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let name = Name { text: address.to_string(), resolver: self.resolver, left: None, known: None };
+            let name = Name::new(address.to_string(), self.resolver);
             let link = Link::new(&self.runtime, name, self.trust.clone(), self.timing, self.refusals.clone());
             self.links.insert(address.clone(), link);
         }
@@ -265,18 +275,18 @@ impl Link {
 
 /// Waits until frames are queued, then connects to `name` and sends them.
 async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, results: Refusals) {
-    let (address, is_seed) = (name.text.clone(), || !queue.has_node.load(Ordering::Relaxed));
+    let address = name.text.clone();
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     // The start of the previous attempt, if frames were queued during that attempt.
     let mut queued_since = None;
-    let (mut check, mut last, mut brief) = (names::CHECKS.0, None, 0);
+    let (mut check, mut brief) = (names::CHECKS.0, 0);
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
-        match open(&name, &mut last, &trust, refusals, timing.patience).await {
-            Ok((connected, (stream, keys))) => {
+        match open(&mut name, &trust, &mut refusals, timing.patience).await {
+            Ok((connected, (mut stream, keys))) => {
                 results.note_connected(&address);
                 if queued_since.take().unwrap_or(began).elapsed() >= timing.patience {
                     frames.clear();
@@ -288,28 +298,31 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                     true => info!("connected to {address}"),
                     false => debug!("connected to {address}"),
                 }
-                (pause, in_a_row, failures, last) = (BACKOFF.0, 0, 0, Some(connected));
-                name.known = last;
+                (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
                 let opened = Instant::now();
-                tokio::select! {
-                    Err(error) = carry(stream, keys, frames, &queue) => {
+                let is_stuck = tokio::select! {
+                    Err(error) = carry(&mut stream, keys, frames, &queue) => {
                         brief = if opened.elapsed() < BRIEF { brief + 1 } else { 0 };
                         report_loss(&address, &error, brief, &results);
                         check = names::CHECKS.0;
+                        error.kind() == io::ErrorKind::TimedOut
                     }
-                    () = queue.stalls() => info!("{address} does not reply; reconnecting"),
-                    () = name.leaves(connected, &mut check, is_seed) => {
-                        if !is_seed() {
-                            info!("{address} no longer resolves to {connected}; reconnecting");
-                        }
-                        (last, name.known, name.left) = (None, None, is_seed().then_some(connected));
+                    () = queue.stalls() => report_renewal(&queue, format_args!("{address} does not reply")),
+                    () = name.leaves(connected, &mut check, || queue.is_for_seed()) => {
+                        report_renewal(&queue, format_args!("{address} no longer resolves to {connected}"))
                     }
+                };
+                if is_stuck {
+                    // Both the kernel's frames and the queued ones would arrive late.
+                    stream.abort();
+                    queue.frames().clear();
+                }
+                if is_stuck || queue.is_for_seed() {
+                    name.move_on(connected);
                 }
             }
             Err(error) => {
                 let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
-                // An earlier build without a certificate closes the connection instead of refusing the handshake.
-                refusals += usize::from(is_refusal || error.kind() == io::ErrorKind::ConnectionAborted);
                 in_a_row += usize::from(is_refusal);
                 (failures, brief) = (if is_refusal { 0 } else { failures + 1 }, 0);
                 if is_refusal && in_a_row >= trust.proofs() {
@@ -355,26 +368,43 @@ fn report_loss(address: &str, error: &io::Error, brief: u64, results: &Refusals)
     results.note_refused(address, reason.into());
 }
 
-/// Returns the IP address that `name` led to and the greeted connection.
+/// Logs why a link replaces its connection, and returns true, unless it is merely trying a seed's next machine.
+fn report_renewal(queue: &Queue, reason: Arguments) -> bool {
+    let is_fault = !queue.is_for_seed();
+    if is_fault {
+        info!("{reason}; reconnecting");
+    }
+    is_fault
+}
+
+/// Returns the IP address that `name` led to and the greeted connection. If the greeting fails, the next attempt uses
+/// the next credential or, once all have been refused, the next address.
 async fn open(
-    name: &Name,
-    last: &mut Option<SocketAddr>,
+    name: &mut Name,
     trust: &Trust,
-    refusals: usize,
+    refusals: &mut usize,
     patience: Duration,
 ) -> io::Result<(SocketAddr, (Transport, Keys))> {
-    let stream = name.connect(*last, CONNECT).await?;
-    // If the greeting fails, the address may belong to another machine by now.
-    *last = None;
+    let stream = name.connect(CONNECT).await?;
     fail_after(&stream, patience)?;
     let connected = stream.peer_addr()?;
-    let greeted = tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await;
-    Ok((connected, greeted.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, NO_GREETING))??))
+    let greeted = tokio::time::timeout(CONNECT, trust.open(stream, *refusals)).await;
+    let greeted = greeted.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, NO_GREETING)));
+    if let Err(error) = &greeted {
+        // An earlier build without a certificate closes the connection instead of refusing the handshake.
+        let is_refusal =
+            matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ConnectionAborted);
+        *refusals += usize::from(is_refusal);
+        if !is_refusal || refusals.is_multiple_of(trust.proofs().max(1)) {
+            name.move_on(connected);
+        }
+    }
+    Ok((connected, greeted?))
 }
 
 /// Writes `frames` and all subsequent frames until the connection closes. After the greeting, the peer never sends
 /// anything on this connection, so a read completes only when the peer closes the connection.
-async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
+async fn carry(stream: &mut Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
     let (mut read, mut write) = tokio::io::split(stream);
     let mut closed = [0u8; 1];
     loop {
@@ -393,6 +423,7 @@ async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Q
 mod tests {
     use super::*;
     use crate::base::id::Generation;
+    use crate::base::sorted::OrderBy;
     use crate::real::host::socket::Stream;
     use crate::real::peers::greeting::answer;
     use crate::real::peers::record::Incoming;
@@ -480,7 +511,7 @@ mod tests {
             let early = tokio::time::timeout(BRIEF / 10, accepted(&listener, &mut links, &to)).await;
             assert!(early.is_err(), "the link reconnected before round {round}");
             // Node 2 is a dead predecessor.
-            links.renew_stalled(Instant::now() + STALL * round, |node| replies && node == NodeId(3));
+            links.renew_stalled(Instant::now() + STALL * round, false, |node| replies && node == NodeId(3));
         }
         accepted(&listener, &mut links, &to).await;
     }
@@ -524,6 +555,39 @@ mod tests {
             answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
             open.push(stream);
         }
+    }
+
+    /// The first machine hangs, and the second one belongs to another cluster, so it closes the connection.
+    #[tokio::test]
+    async fn a_link_to_a_seed_moves_on_from_an_address_that_fails() {
+        static RECORD: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        links.resolver = |_| Ok(RECORD.lock().expect("no test panics with the lock").clone());
+        let bind = async || TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let mut listeners = [bind().await, bind().await, bind().await];
+        listeners.order_by_key(|listener| listener.local_addr().ok());
+        let addresses = listeners.iter().flat_map(TcpListener::local_addr);
+        RECORD.lock().expect("no test panics with the lock").extend(addresses);
+        let to = Target::Address(Address("all:7000".into()));
+        for listener in &listeners[1..] {
+            let mut stream = accepted(listener, &mut links, &to).await;
+            answer(&mut stream, &Secrets::default()).await.expect("the cluster has no secret");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_without_a_layout_dials_its_seed_again() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let address = listener.local_addr().expect("the listener has an address");
+        let to = Target::Address(Address(address.to_string().into()));
+        let mut links = Links::new(CLUSTER, Trust::default(), VALUE_MAX, Handle::current());
+        let mut useless = accepted(&listener, &mut links, &to).await;
+        answer(&mut useless, &Secrets::default()).await.expect("the cluster has no secret");
+        tokio::time::sleep(STALL + BRIEF).await;
+        links.renew_stalled(Instant::now(), false, |_| false);
+        assert!(tokio::time::timeout(BRIEF / 10, accepted(&listener, &mut links, &to)).await.is_err());
+        links.renew_stalled(Instant::now() + STALL, true, |_| false);
+        accepted(&listener, &mut links, &to).await;
     }
 
     /// The peer is initially down. It starts, closes the connection, and finally moves to a different address.
@@ -582,8 +646,7 @@ mod tests {
     async fn a_port_that_does_not_answer_may_be_a_client_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
         let text = listener.local_addr().expect("the listener has an address").to_string();
-        let name = Name { text, resolver: names::system, left: None, known: None };
-        let error = open(&name, &mut None, &Trust::default(), 0, SILENCE).await.err();
+        let error = open(&mut Name::new(text, names::system), &Trust::default(), &mut 0, SILENCE).await.err();
         assert_eq!(error.map(|error| error.to_string()).as_deref(), Some(NO_GREETING));
     }
 

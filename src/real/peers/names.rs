@@ -5,15 +5,17 @@
 //! the name still leads to the other end of its connection.
 //!
 //! A seed's name may stand for all nodes, and the resolver lists a machine's own address first. A link to such a name
-//! therefore moves on to the next address at each check.
+//! therefore moves on to the next address at each check, and whenever a connection or a greeting fails.
 
 use std::future;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::pin::pin;
 use std::string::{String, ToString};
 use std::time::Duration;
 use std::vec::Vec;
+
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::base::sorted::OrderBy;
 use crate::real::host::socket::{self, Stream};
@@ -33,45 +35,57 @@ pub fn system(name: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// A peer's address as `host:port`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Name {
     pub text: String,
-    pub resolver: Resolver,
+    resolver: Resolver,
+    /// The result of the latest successful lookup. With it, a cluster can reconnect while its name servers are down.
+    addresses: Vec<SocketAddr>,
+    /// The running lookup and its start. It outlasts the connection attempt or check that started it. Otherwise, a
+    /// link that reconnects often would never see the result of a slow lookup.
+    lookup: Option<(JoinHandle<io::Result<Vec<SocketAddr>>>, Instant)>,
     /// The address that the link left last. The next connection starts with the address after it.
-    pub left: Option<SocketAddr>,
-    /// The address that worked last, even if a greeting has failed there since. It replaces a lookup that has failed.
-    pub known: Option<SocketAddr>,
+    left: Option<SocketAddr>,
 }
 
 impl Name {
-    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
-        if let Ok(literal) = self.text.parse() {
-            return Ok([literal].into());
-        }
-        let Name { text, resolver, .. } = self.clone();
-        let lookup = tokio::time::timeout(LOOKUP, tokio::task::spawn_blocking(move || resolver(&text)));
-        lookup.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the name lookup timed out"))??
+    pub fn new(text: String, resolver: Resolver) -> Name {
+        Name { addresses: Vec::from_iter(text.parse()), text, resolver, lookup: None, left: None }
+    }
+
+    fn is_literal(&self) -> bool {
+        self.text.parse::<SocketAddr>().is_ok()
+    }
+
+    /// Updates the addresses. Stops waiting once the lookup has run for `patience`.
+    async fn resolve(&mut self, patience: Duration) -> io::Result<()> {
+        let (lookup, began) = self.lookup.get_or_insert_with(|| {
+            let (text, resolver) = (self.text.clone(), self.resolver);
+            (tokio::task::spawn_blocking(move || resolver(&text)), Instant::now())
+        });
+        let Ok(found) = tokio::time::timeout_at(*began + patience, lookup).await else {
+            self.lookup.take_if(|(_, began)| began.elapsed() >= LOOKUP);
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the name lookup timed out"));
+        };
+        self.lookup = None;
+        self.addresses = found??;
+        Ok(())
     }
 
     /// Connects to the first of the name's addresses that answers within `patience`. If the lookup fails or is slow,
-    /// tries the `last` address that worked, so that a cluster can reconnect while its name servers are down.
-    pub async fn connect(&self, last: Option<SocketAddr>, patience: Duration) -> io::Result<Stream> {
-        let mut lookup = pin!(self.resolve());
-        let prompt = tokio::time::timeout(patience / 2, &mut lookup).await;
-        if let Some(last) = last.filter(|_| !matches!(prompt, Ok(Ok(_))))
-            && let Ok(stream) = socket::connect(&last.to_string(), patience).await
-        {
-            return Ok(stream);
+    /// uses the result of an earlier one.
+    pub async fn connect(&mut self, patience: Duration) -> io::Result<Stream> {
+        if self.addresses.is_empty() {
+            self.resolve(LOOKUP).await?;
+        } else if !self.is_literal() {
+            let _outdated = self.resolve(patience / 2).await;
         }
-        let found = if let Ok(found) = prompt { found } else { lookup.await };
-        let untried = self.known.filter(|_| last.is_none());
-        let mut addresses = found.or_else(|error| untried.map(|known| Vec::from([known])).ok_or(error))?;
         if let Some(left) = self.left {
-            addresses
+            self.addresses
                 .order_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));
         }
         let mut failure = io::Error::other("the name has no address");
-        for address in addresses {
+        for address in &self.addresses {
             match socket::connect(&address.to_string(), patience).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failure = error,
@@ -80,22 +94,60 @@ impl Name {
         Err(failure)
     }
 
+    /// Makes the next connection try the name's other addresses before `address`.
+    pub fn move_on(&mut self, address: SocketAddr) {
+        self.left = Some(address);
+    }
+
     /// Completes once the name no longer resolves to `connected`, or stands for other machines too and `may_roam`.
     /// A failed lookup proves nothing. `pause` is the time until the next check. It outlasts the connection, because
     /// some names resolve differently every time.
-    pub async fn leaves(&self, connected: SocketAddr, pause: &mut Duration, may_roam: impl Fn() -> bool) {
-        if self.text.parse::<SocketAddr>().is_ok() {
+    pub async fn leaves(&mut self, connected: SocketAddr, pause: &mut Duration, may_roam: impl Fn() -> bool) {
+        if self.is_literal() {
             return future::pending().await;
         }
         loop {
             tokio::time::sleep(*pause).await;
             *pause = (*pause + *pause / GROWTH).min(CHECKS.1);
-            let Ok(addresses) = self.resolve().await else { continue };
+            let Ok(()) = self.resolve(LOOKUP).await else { continue };
+            let addresses = &self.addresses;
             let is_shared =
                 addresses.iter().any(|&it| it != connected && it.is_ipv4() == connected.is_ipv4());
             if !addresses.contains(&connected) || is_shared && may_roam() {
                 *pause = (*pause * 2).min(CHECKS.1);
                 return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+    use std::sync::mpsc::{Receiver, channel};
+
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_lookup_delays_no_connection_and_its_result_is_used_once_it_arrives() {
+        static ANSWERS: Mutex<Option<Receiver<SocketAddr>>> = Mutex::new(None);
+        let (answer, answers) = channel();
+        *ANSWERS.lock().expect("no test panics with the lock") = Some(answers);
+        let mut name = Name::new("peer:7000".into(), |_| {
+            let answers = ANSWERS.lock().expect("no test panics with the lock");
+            Ok(Vec::from_iter(answers.as_ref().and_then(|answers| answers.recv().ok())))
+        });
+        let mut connect =
+            async || name.connect(Duration::from_secs(1)).await.and_then(|it| it.peer_addr()).ok();
+        for _ in 0..2 {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+            let address = listener.local_addr().expect("the listener has an address");
+            answer.send(address).expect("the resolver exists");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            for _ in 0..3 {
+                assert_eq!(connect().await, Some(address));
             }
         }
     }

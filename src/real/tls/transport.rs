@@ -50,11 +50,19 @@ impl Transport {
 
     /// Returns whether the other end is on the same machine and connected through a loopback address.
     pub fn is_local(&self) -> bool {
-        let stream = match self {
+        self.socket().peer_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
+    }
+
+    /// Closes the connection and discards what has not been sent yet.
+    pub fn abort(self) {
+        let _closes_anyway = self.socket().set_zero_linger();
+    }
+
+    fn socket(&self) -> &Stream {
+        match self {
             Transport::Plain(stream) => stream,
             Transport::Tls(stream) => stream.get_ref().0,
-        };
-        stream.peer_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
+        }
     }
 
     /// Sends a prefix of `output` or appends received bytes to `input`, whichever becomes possible first.

@@ -113,9 +113,7 @@ impl Remote {
 
     /// Connects to the node, giving each of its addresses `patience` to answer.
     pub async fn connect(&self, patience: Duration) -> io::Result<Transport> {
-        let stream = Name { text: self.address.clone(), resolver: names::system, left: None, known: None }
-            .connect(None, patience)
-            .await?;
+        let stream = Name::new(self.address.clone(), names::system).connect(patience).await?;
         let Some(tls) = &self.tls else { return Ok(Transport::Plain(stream)) };
         let host = self.address.rsplit_once(':').unwrap_or_default().0.trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
