@@ -46,7 +46,8 @@ pub fn draw_settings(draft: &mut Draft) {
     draft.set("cluster", "n", |draws| Some(number(pick(draws, &[1, 2, 3, 3, 3, 3, 3, 3, 3, 5]).min(nodes))));
     draft.set("cluster", "gossip_every", |draws| Some(span(log_span(draws, millis(50), millis(250)))));
     // A short timeout also shortens the interval that the fault budget requires between faults on different disks.
-    draft.set("cluster", "request_timeout", |draws| Some(span(log_span(draws, millis(200), millis(1_000)))));
+    let timeout =
+        draft.span("cluster", "request_timeout", |draws| log_span(draws, millis(200), millis(1_000)));
     draft.set("cluster", "sloppy", |draws| Some(Value::Boolean(percent(draws, 55))));
     draft.set("network", "duplication", |draws| {
         let hundredths = log(draws, 500, 5_000);
@@ -54,7 +55,10 @@ pub fn draw_settings(draft: &mut Draft) {
     });
     draft.set("disk", "sync", |draws| {
         let min = log_span(draws, micros(200), millis(10));
-        Some(between(span(min), span(min.saturating_mul(log(draws, 1, 10)))))
+        // Each of a strong write's two rounds waits for a running sync and for its own. With slower disks, most strong
+        // writes would time out without any fault.
+        let max = min.saturating_mul(log(draws, 1, 10)).min(timeout.divided(4));
+        Some(between(span(min.min(max)), span(max)))
     });
 }
 
