@@ -13,6 +13,7 @@ use crate::node::clocks::PeerClocks;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::founder::LAYOUT_AWAITED;
 use crate::node::cluster::notes::Notes;
+use crate::node::cluster::witness;
 use crate::node::config::{Config, ConfigError};
 use crate::node::context::{Context, OpNumbers, Shared};
 use crate::node::coordinate::Coordinator;
@@ -44,11 +45,12 @@ use crate::storage::{self, Engine, Recovery};
 pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster, Mechanisms), OpenError> {
     config.validate().map_err(OpenError::Config)?;
     let mut rng = Stream::new(seed, "node", 0);
-    let identity = take_identity(&config, &mut rng, env).inspect_err(|error| {
+    let mut identity = take_identity(&config, &mut rng, env).inspect_err(|error| {
         let is_damage = matches!(error, IdentityError::Flawed(IdentityFlaw::Damaged | IdentityFlaw::Missing));
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
     })?;
     let (mut store, recovery) = open_store(&config, &identity, env)?;
+    disown_foreign_store(&mut identity, &mut store, &mut rng, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
     let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
     if let Some(notes) = &notes
@@ -147,6 +149,21 @@ fn check_store_exists(identity: &Identity, disk: &mut dyn Disk) -> Result<(), st
         return Ok(());
     }
     Err(storage::OpenError::Corrupt { file, offset: 0, what: "the file is missing" })
+}
+
+/// Treats a store that belongs to another identity file like a restored backup, so that the node rebuilds its data.
+fn disown_foreign_store(
+    identity: &mut Identity,
+    store: &mut Store,
+    rng: &mut Stream,
+    env: &mut Env,
+) -> Result<(), OpenError> {
+    if witness::is_foreign(identity, store, env.disk) {
+        env.out.facts.push(Fact::OldCopyNoticed);
+        let (known, series) = (identity.generation, store.floor.series());
+        identity::raise(identity, known, rng.next(), series, env.disk).map_err(OpenError::Disk)?;
+    }
+    Ok(())
 }
 
 /// Discards the saved trees after a crash during a transfer. Until an ingestion is pinned, damage to the end of the

@@ -156,8 +156,8 @@ pub struct Engine {
     journal: Option<Journal>,
     log_sync: Option<SyncRequest>,
     manifest: Manifest,
-    /// Whether the edit of an ingestion has yet to be [pinned](Engine::pin_ingestions).
-    has_unpinned: bool,
+    /// The `next_file` in the edit of the latest ingestion, if it has yet to be [pinned](Engine::pin_ingestions).
+    unpinned: Option<u64>,
     /// The manifest sync in progress, with the number of the last edit that it covers.
     manifest_sync: Option<(SyncRequest, u64)>,
     pending: VecDeque<PendingEdit>,
@@ -238,7 +238,7 @@ impl Engine {
             log_sync: None,
             manifest,
             manifest_sync: None,
-            has_unpinned: false,
+            unpinned: None,
             pending: VecDeque::new(),
             compaction: None,
             scrub: None,

@@ -39,6 +39,10 @@ use crate::storage::reserve;
 use crate::storage::table::{TableMeta, filter};
 use crate::storage::wal::{self, LogStart, Position, Wal};
 
+/// The only key that the engine itself writes. Its value is the `next_file` that the manifest must have reached. An
+/// ingestion bypasses the log, so later writes in the log could otherwise vouch for data that an older manifest lacks.
+pub const PIN: &[u8] = b"\x02pin";
+
 /// The result of recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Recovery {
@@ -212,6 +216,15 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
         let (file, offset) = replay.reached;
         let what = "writes from before a repair or a transfer are missing: a log has lost its end or is gone";
         return Err(OpenError::Corrupt { file, offset, what });
+    }
+    let pin = replay.memtable.get(PIN, filter::hash(PIN)).flatten().and_then(<[u8]>::as_array);
+    if pin.is_some_and(|&pin| contents.rest.next_file < u64::from_le_bytes(pin)) {
+        let what = "this manifest is older than the log, so the files come from different moments";
+        return Err(OpenError::Corrupt {
+            file: FileName::new(FileKind::Manifest, current.manifest),
+            offset: 0,
+            what,
+        });
     }
     replay.found.is_manifest_torn = contents.is_torn;
     live.insert(FileName::new(FileKind::Manifest, current.manifest));

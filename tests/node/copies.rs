@@ -2,11 +2,13 @@
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
+use kvsim::disk::{Disk, FileKind, read_all};
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Request};
+use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::{Table, get};
 
@@ -113,4 +115,42 @@ fn a_peer_that_has_closed_its_connection_receives_no_testimony_until_it_gossips(
     assert_eq!(told(&mut table), Some(false));
     table.heal();
     assert_eq!(told(&mut table), Some(true));
+}
+
+/// Gives node 1 the store of `disk`, but leaves it its identity and layouts.
+fn replace_store(table: &mut Table, mut disk: SimDisk) {
+    let config = table.crash(1);
+    let own = table.disks.get_mut(&1).expect("a disk");
+    for file in own.list().expect("the disk works") {
+        if matches!(file.kind, FileKind::Identity | FileKind::Layout) {
+            let bytes = read_all(own, file, u64::MAX).expect("the file exists");
+            disk.remove(file).and_then(|()| disk.append(file, &bytes)).expect("the disk works");
+        }
+    }
+    *own = disk;
+    table.boot(config).expect("the node starts");
+}
+
+#[test]
+fn an_old_store_is_noticed_even_after_a_restart_without_writes() {
+    let mut table = Table::new(3);
+    let copy = table.disks[&1].clone();
+    table.fill(40, "new");
+    table.advance(Duration::from_secs(10));
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(10));
+    replace_store(&mut table, copy);
+    table.advance(Duration::from_secs(10));
+    assert_eq!((table.count(Fact::OldCopyNoticed), table.count(Fact::DiskRebuilt)), (1, 1));
+}
+
+#[test]
+fn a_node_does_not_vouch_for_the_store_of_another_node() {
+    let mut table = Table::new(3);
+    table.fill(40, "new");
+    let foreign = table.disks[&2].clone();
+    replace_store(&mut table, foreign);
+    assert!(!table.nodes[&1].look().is_complete());
+    table.advance(Duration::from_secs(10));
+    assert_eq!((table.count(Fact::OldCopyNoticed), table.count(Fact::DiskRebuilt)), (1, 1));
 }

@@ -20,7 +20,7 @@ use kvsim::quorum::tally::Level;
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
 use kvsim::real::host::outage::Outage;
-use kvsim::real::host::report::{is_cut_off, is_refilling, slots_served};
+use kvsim::real::host::report::{Report, is_cut_off, is_refilling, slots_served};
 use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
@@ -673,6 +673,19 @@ fn removing_a_dead_leaver_again_names_the_way_out() {
 fn is_ready(table: &Table, node: u64) -> bool {
     let (look, status) = (table.nodes[&node].look(), table.nodes[&node].look().status());
     slots_served(look, status.node) > 0 && !is_refilling(look, &status)
+}
+
+/// The two nodes can stand in for any replica, but a read fails if it finds neither a replica nor a hint.
+#[test]
+fn a_small_minority_is_not_ready() {
+    let mut table = Table::new(12);
+    table.partition(&[1, 2]);
+    table.advance(Duration::from_secs(60));
+    let report = |node| {
+        Report::new(table.nodes[&node].look(), &Default::default(), Duration::ZERO, Default::default())
+    };
+    assert_eq!(report(1).slots_served, u32::from(SLOTS));
+    assert!(!report(1).is_ready() && report(3).is_ready());
 }
 
 #[test]

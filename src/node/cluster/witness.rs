@@ -47,6 +47,9 @@ pub struct Witness {
     checked: SortedSet<NodeId>,
     /// The latest mark of each member that reports to this node.
     marks: SortedMap<NodeId, Mark>,
+    /// The latest generation of each member that has checked its mark. The mark stays until a newer one replaces it,
+    /// because an idle generation reports none.
+    cleared: SortedMap<NodeId, Generation>,
     /// The members whose latest marks are not in the log.
     unsaved: SortedSet<NodeId>,
     /// The number of gossip rounds for which `unsaved` has been waiting.
@@ -85,6 +88,13 @@ pub fn stored_mark(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Opti
     keyspace::decode_value::<(NodeId, Mark)>(&bytes).ok().map(|(_, mark)| mark)
 }
 
+/// Returns whether a store was last used with another disk's identity, although `identity` vouches for it. Someone has
+/// then combined the files of two directories.
+pub fn is_foreign(identity: &Identity, store: &mut Store, disk: &mut dyn Disk) -> bool {
+    let is_other = |runs: Runs| !runs.starts.is_empty() && runs.birth != identity.birth;
+    identity.loss().is_none() && store.note(keyspace::RUNS, disk).is_ok_and(is_other)
+}
+
 impl Witness {
     /// Records the start of a generation in a newly opened store. Loads the marks of the nodes for which `is_member`
     /// returns true, and deletes the rest.
@@ -107,8 +117,9 @@ impl Witness {
         for node in marks.remove_if(|&node, _| !is_member(node)) {
             let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
         }
-        let (recorded, reached, checked, unsaved, waited) = Default::default();
-        let mut witness = Witness { runs, blind_start, recorded, reached, checked, marks, unsaved, waited };
+        let (recorded, reached, checked, cleared, unsaved, waited) = Default::default();
+        let mut witness =
+            Witness { runs, blind_start, recorded, reached, checked, marks, cleared, unsaved, waited };
         witness.record(store, disk);
         witness
     }
@@ -139,13 +150,15 @@ impl Witness {
     pub fn hear(&mut self, from: NodeId, generation: Generation, testimony: &Testimony) {
         self.checked.extend(testimony.earlier.map(|_| from));
         if self.marks.get(&from).is_some_and(|kept| kept.generation != generation) {
-            if !testimony.has_checked {
+            if testimony.has_checked {
+                self.cleared.insert(from, generation);
+            } else if self.cleared.get(&from) != Some(&generation) {
                 return;
             }
-            self.marks.remove(&from);
         }
+        let kept = self.marks.get(&from).filter(|kept| kept.generation == generation);
         if let Some(position) = testimony.reached
-            && self.marks.get(&from).is_none_or(|kept| kept.position < position)
+            && kept.is_none_or(|kept| kept.position < position)
         {
             self.marks.insert(from, Mark { generation, position });
             self.unsaved.insert(from);
@@ -154,7 +167,9 @@ impl Witness {
 
     /// Returns the mark that the current generation of `node` has yet to check, if the node is in contact.
     pub fn unchecked(&self, node: NodeId, view: &ClusterView) -> Option<Mark> {
-        let is_due = |mark: &Mark| view.generation(node) != Some(mark.generation);
+        let is_current = |generation: &Generation| view.generation(node) == Some(*generation);
+        let is_due =
+            |mark: &Mark| !is_current(&mark.generation) && !self.cleared.get(&node).is_some_and(is_current);
         self.marks.get(&node).copied().filter(|mark| is_due(mark) && view.version(node).is_some())
     }
 

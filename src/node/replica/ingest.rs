@@ -297,6 +297,26 @@ mod tests {
         assert!(saves(&mut bench));
     }
 
+    /// A program that copies a running node's files in the order of their names produces this mixture.
+    #[test]
+    fn a_log_from_after_a_pinned_batch_is_refused_beside_an_earlier_manifest() {
+        let mut bench = Bench::new(1);
+        assert!(stage(&mut bench, "a"));
+        seal(&mut bench);
+        let mut mixed = bench.disk.clone();
+        run_job(&mut bench);
+        bench.sync();
+        assert!(bench.replica.store.engine.pin_ingestions(&mut bench.disk));
+        bench.sync();
+        let files = bench.disk.list().expect("the disk works");
+        for log in files.into_iter().filter(|file| file.kind == FileKind::Wal) {
+            let bytes = crate::disk::read_all(&mut bench.disk, log, u64::MAX).expect("the file exists");
+            mixed.remove(log).and_then(|()| mixed.append(log, &bytes)).expect("the disk works");
+        }
+        let error = Store::look(bench.shared.config.storage.clone(), &mut mixed).err();
+        assert!(alloc::format!("{error:?}").contains("older than the log"), "{error:?}");
+    }
+
     #[test]
     fn no_truncation_of_the_manifest_can_make_a_pinned_batch_disappear_unnoticed() {
         let mut bench = Bench::new(1);

@@ -4,7 +4,7 @@
 //! ```text
 //! 00 · slot (2, big-endian) · key            the siblings of a key; each slot is one contiguous range
 //! 01 · target node (8, big-endian) · key     a hint: siblings that the target lacks
-//! 02 · name                                  one of the node's own notes
+//! 02 · name                                  one of the node's own notes; the engine reserves the name `pin`
 //! 03 · expiry time (8, big-endian) · key     an entry in the index of expiring keys
 //! 04 · key                                   an entry in the index of keys that await a sweep
 //! 05 · key                                   a promise for a register

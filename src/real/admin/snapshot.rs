@@ -52,7 +52,7 @@ impl Camera {
         Camera { server, data, latest: Arc::default(), measuring: Arc::default() }
     }
 
-    /// Returns a recent snapshot, or `None` if the node or its disk does not respond.
+    /// Returns a recent snapshot, or `None` if the node does not respond.
     pub async fn snapshot(&self) -> Option<Arc<Snapshot>> {
         // A request that arrives while the node is preparing a response waits for that response and shares it.
         let mut latest = self.latest.lock().await;
@@ -69,19 +69,25 @@ impl Camera {
         if self.server.traffic.is_shut_out.load(Ordering::Relaxed) {
             report.slots_served = 0;
         }
-        // A hung disk must not block the threads that handle sockets.
-        let (data, turn) =
-            (self.data.clone(), timeout(PATIENCE, self.measuring.clone().lock_owned()).await.ok()?);
-        let measuring = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            (size(&data), process::resident_bytes())
-        });
-        let (disk, memory) = timeout(PATIENCE, measuring).await.ok()?.ok()?;
+        let earlier = latest.as_ref().map_or((0, None), |(_, snapshot)| (snapshot.disk, snapshot.memory));
+        let (disk, memory) = self.measure().await.unwrap_or(earlier);
         let (clients, evictions) = (self.server.roll.count(), self.server.budget.evictions());
         let rejections = self.server.traffic.refused.get();
         let snapshot = Arc::new(Snapshot { report: *report, disk, memory, clients, evictions, rejections });
         *latest = Some((Instant::now(), snapshot.clone()));
         Some(snapshot)
+    }
+
+    /// Returns the size of the files and of the process, or `None` if the disk hangs. The other figures are then more
+    /// important than ever.
+    async fn measure(&self) -> Option<(u64, Option<u64>)> {
+        let (data, turn) = (self.data.clone(), self.measuring.clone().try_lock_owned().ok()?);
+        // A hung disk must not block the threads that handle sockets.
+        let measuring = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            (size(&data), process::resident_bytes())
+        });
+        timeout(PATIENCE, measuring).await.ok()?.ok()
     }
 }
 

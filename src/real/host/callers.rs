@@ -25,7 +25,7 @@ pub struct Callers {
 struct Caller {
     replies: Replies,
     origins: Few<Origin, 1>,
-    /// The time at which the node received the batch.
+    /// The time at which the batch entered the node's inbox.
     since: Instant,
     unanswered: usize,
 }

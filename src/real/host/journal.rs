@@ -146,8 +146,8 @@ fn log_disk(fact: Fact, look: Look) {
              even `wal-*`"
         ),
         Fact::OldCopyNoticed => warn!(
-            "a peer knows of writes that this data directory lacks, so it is an old copy: if most members have \
-             been rolled back, start all members before clients write"
+            "this data directory lacks some of the node's writes, so it is an old copy or a mixture of two: if most \
+             members have been rolled back, start all members before clients write"
         ),
         Fact::TreesCounted => info!("the Merkle trees have been recomputed"),
         Fact::DamageRepaired => info!("a damaged table has been repaired"),

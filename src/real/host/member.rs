@@ -90,7 +90,7 @@ impl Member {
         let (inbox, outlet) = inbox::with_capacity(config.inbox);
         let loads = inbox.clone();
         let readers = disk.start_readers(move |range| loads.deliver(Event::Loaded(range)));
-        let gauges = Gauges::spawn(disk.directory(), seat.idle.clone(), readers)?;
+        let gauges = Gauges::spawn(disk.directory(), config.members, seat.idle.clone(), readers)?;
         let quarantine = Quarantine::open(disk.directory(), config.members > 1, node.look())?;
         let disk = Impatient::spawn(disk)?;
         let owner = Owner {

@@ -219,7 +219,8 @@ impl Owner {
         let now = self.clock.now();
         let usage = self.gauges.read(now.mono, self.outlet.refused());
         let waited = self.waited();
-        let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
+        let arrived = time::Instant(now.mono.0.saturating_sub(waited.0));
+        let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, arrived);
         for (tag, Asked { request, wants_context, .. }) in tags.zip(requests) {
             let Some(input) = self.admit(Input::Client { tag, request, wants_context }) else { continue };
             let mut env =

@@ -36,7 +36,13 @@ struct Space {
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
-    pub fn spawn(directory: Arc<Directory>, idle: Arc<Idle>, readers: Readers) -> io::Result<Gauges> {
+    /// The process's `members` share its free space equally, because they all compact at the same time.
+    pub fn spawn(
+        directory: Arc<Directory>,
+        members: u16,
+        idle: Arc<Idle>,
+        readers: Readers,
+    ) -> io::Result<Gauges> {
         let space = Arc::new(Space { fill: AtomicU8::new(0), free: AtomicU64::new(UNKNOWN) });
         let gauges = Gauges { idle_before: idle.total(), idle, space, readers };
         let shared = Arc::downgrade(&gauges.space);
@@ -44,7 +50,8 @@ impl Gauges {
             let mut was_displaced = false;
             while let Some(space) = shared.upgrade() {
                 was_displaced = report_displacement(&directory, was_displaced);
-                let (fill, free) = measure(&directory).unwrap_or((0, UNKNOWN));
+                let share = |(fill, free): (u8, u64)| (fill, free.div_ceil(members.into()));
+                let (fill, free) = measure(&directory).map_or((0, UNKNOWN), share);
                 space.fill.store(fill, Ordering::Relaxed);
                 space.free.store(free, Ordering::Relaxed);
                 thread::sleep(FILL_EVERY);

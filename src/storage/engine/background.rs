@@ -471,6 +471,9 @@ impl Engine {
         obsolete: Vec<FileName>,
         disk: &mut dyn Disk,
     ) -> Result<JobFate, Poisoned> {
+        let is_unconfirmed = !is_flush && self.is_ingesting();
+        // Its `next_file` then distinguishes the edit of an ingestion from all earlier ones.
+        self.take_files(is_unconfirmed.into());
         let added = added.into_iter().map(|table| (level, table)).collect();
         let edit = ManifestEdit { added, removed, ..self.empty_edit() };
         let file = self.manifest.file();
@@ -481,7 +484,6 @@ impl Engine {
         }
         match appended {
             Ok(number) => {
-                let is_unconfirmed = !is_flush && self.is_ingesting();
                 self.pending.push_back(PendingEdit { number, edit, obsolete, is_flush, is_unconfirmed });
                 Ok(JobFate::Appended)
             }

@@ -15,6 +15,7 @@ use crate::storage::job::Job;
 use crate::storage::job::write::{Cut, IngestInput};
 use crate::storage::levels::LAST_LEVEL;
 use crate::storage::memtable::{Memtable, MemtableCursor};
+use crate::storage::recovery::PIN;
 use crate::storage::table::filter;
 
 /// A table ends at a gap only if it has reached this fraction of the usual size. A smaller table is cheaper to rewrite
@@ -109,7 +110,7 @@ impl Engine {
         let is_due = |pending: &PendingEdit| pending.is_unconfirmed && pending.number <= durable;
         let Some(index) = self.pending.iter().position(is_due) else { return Ok(()) };
         self.pending[index].is_unconfirmed = false;
-        self.has_unpinned = true;
+        self.unpinned = Some(self.pending[index].edit.next_file);
         match self.manifest.append(&self.empty_edit(), disk) {
             Ok(number) => self.pending[index].number = number,
             // The next edit will serve the same purpose.
@@ -120,21 +121,29 @@ impl Engine {
     }
 
     /// Ensures that recovery would notice the loss of any completed ingestion, even if the whole end of the manifest
-    /// were lost. This blocks on two syncs, so call it once after many batches. Returns whether it has succeeded.
+    /// were lost, or if it were replaced by an older copy. This blocks on two syncs, so call it once after many
+    /// batches. Returns whether it has succeeded.
     pub fn pin_ingestions(&mut self, disk: &mut dyn Disk) -> bool {
-        if self.has_unpinned && matches!(self.status, EngineStatus::Open) && disk.responds() {
+        if let Some(next_file) = self.unpinned
+            && matches!(self.status, EngineStatus::Open)
+            && disk.responds()
+        {
             let temp = FileName::new(FileKind::Temp, self.take_files(1).start);
             match self.manifest.pin(temp, disk) {
-                Ok(is_pinned) => self.has_unpinned = !is_pinned,
+                Ok(true) => {
+                    self.add_to_frame(PIN, Some(&next_file.to_le_bytes()));
+                    self.unpinned = None;
+                }
+                Ok(false) => {}
                 Err(why) => drop(self.poison(Operation::Append(temp), why)),
             }
         }
-        !self.has_unpinned
+        self.unpinned.is_none()
     }
 
     /// Returns whether damage to the end of the manifest could undo a completed ingestion unnoticed.
     pub fn has_unpinned(&self) -> bool {
-        self.has_unpinned
+        self.unpinned.is_some()
     }
 
     /// Returns whether an ingestion is in progress. One that ends during [`Engine::synced`] has succeeded; one that
