@@ -9,7 +9,9 @@ use kvsim::real::host::folder;
 use serde_json::json;
 
 use crate::backup::{back_up, restore, run, text};
-use crate::kit::{Node, Scratch, Value, contents, eventually, free_ports, free_range, kvnode, refused};
+use crate::kit::{
+    Node, Scratch, Value, configure, contents, eventually, free_ports, free_range, kvnode, refused,
+};
 use crate::members::turn;
 
 /// Returns a running node whose log holds one write.
@@ -301,7 +303,12 @@ fn a_directory_without_its_log_or_layouts_is_neither_backed_up_nor_called_sound(
         [(&["current", "manifest", "wal"][..], "log and manifest"), (&["layout"], "layout files")]
     {
         let scratch = Scratch::new();
-        let mut node = alone(&scratch);
+        let ports = free_ports(2);
+        let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+        // A scrub would write the files again.
+        configure(&node, "[timing]", "[timing]\nscrub_every = '1d'");
+        node.start();
+        node.connect().insist(&["SET", "key", "value"]);
         for (path, _) in contents(&node.data()) {
             if kinds.iter().any(|kind| text(&path).contains(&format!("/{kind}-"))) {
                 fs::remove_file(path).expect("it exists");

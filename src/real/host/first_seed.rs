@@ -81,6 +81,8 @@ fn is_unused(look: Look) -> bool {
 #[derive(Debug)]
 pub struct ClientHold {
     pub delay: Duration,
+    /// Whether the node had no layout at its start.
+    is_new: bool,
     refusals: Refusals,
     /// The addresses of the process's members.
     own: Vec<Address>,
@@ -90,18 +92,18 @@ impl ClientHold {
     /// Returns `None` if the process can accept clients at once. Any of its `members` can be the first seed.
     pub fn new(config: &NodeConfig, members: &[(Look, &Refusals)]) -> Option<ClientHold> {
         let process = Vec::from_iter(members.iter().map(|&(look, _)| look));
-        let (delay, refusals) =
+        let (delay, is_new, refusals) =
             config.of_members().zip(members).find_map(|(config, &(look, refusals))| {
-                Some((client_delay(&config, look, &process)?, refusals.clone()))
+                Some((client_delay(&config, look, &process)?, look.placement().is_none(), refusals.clone()))
             })?;
         let own = config.of_members().map(|member| member.node.address).collect();
-        Some(ClientHold { delay, refusals, own })
+        Some(ClientHold { delay, is_new, refusals, own })
     }
 
     /// Turns clients away for as long as the founder is [shut out](Refusals::is_shut_out). The seed that refuses it is
     /// running, so the cluster probably exists, but its members cannot say so.
     pub fn extend_while_shut_out(self, traffic: Arc<Traffic>) {
-        if !self.refusals.is_shut_out(&self.own) {
+        if !self.is_new || !self.refusals.is_shut_out(&self.own) {
             return traffic.is_shut_out.store(false, Ordering::Relaxed);
         }
         warn!(

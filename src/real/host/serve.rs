@@ -202,7 +202,9 @@ async fn serve_clients(
 ) {
     if let Some(hold) = hold {
         let delay = hold.delay;
-        info!("founding a cluster; clients wait for {delay:?} in case the cluster already exists");
+        info!(
+            "this node is the first seed and has no keys; clients wait for {delay:?} in case its cluster exists"
+        );
         dealer.traffic().is_shut_out.store(true, Ordering::Relaxed);
         let _not_stopped = tokio::time::timeout(delay, stop.wait_for(|&stop| stop)).await;
         hold.extend_while_shut_out(dealer.traffic().clone());

@@ -5,7 +5,8 @@
 //! limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A flood from one
 //! network therefore displaces only that network's connections.
 //!
-//! A client that has closed its side of a connection becomes a stranger again, because it has probably gone.
+//! A client that has closed its side of a connection becomes a stranger again while its commands stand still, because
+//! it has probably timed out and gone.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -56,7 +57,7 @@ pub struct Known {
 
 impl Known {
     /// Returns the connection to the list of strangers, and waits until it is evicted.
-    pub async fn lapse(self) {
+    pub async fn lapse(&self) {
         let (_unused, stranger) = self.strangers.enter(self.network);
         stranger.must_leave(None).await;
     }

@@ -279,9 +279,8 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
-    // The start of the previous attempt, if frames were queued during that attempt.
-    let mut queued_since = None;
-    let (mut check, mut brief) = (names::CHECKS.0, 0);
+    // `queued_since` is the start of the previous attempt, if frames were queued during that attempt.
+    let (mut queued_since, mut check, mut brief) = (None, names::CHECKS.0, 0);
     loop {
         let mut frames = queue.take(Vec::new()).await;
         let began = Instant::now();
@@ -307,9 +306,13 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                         check = names::CHECKS.0;
                         error.kind() == io::ErrorKind::TimedOut
                     }
-                    () = queue.stalls() => report_renewal(&queue, format_args!("{address} does not reply")),
+                    () = queue.stalls() => {
+                        report_renewal(&queue, format_args!("{address} does not reply"));
+                        !queue.is_for_seed()
+                    }
                     () = name.leaves(connected, &mut check, || queue.is_for_seed()) => {
-                        report_renewal(&queue, format_args!("{address} no longer resolves to {connected}"))
+                        report_renewal(&queue, format_args!("{address} no longer resolves to {connected}"));
+                        false
                     }
                 };
                 if is_stuck {
@@ -317,9 +320,7 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                     stream.abort();
                     queue.frames().clear();
                 }
-                if is_stuck || queue.is_for_seed() {
-                    name.move_on(connected);
-                }
+                name.left = (is_stuck || queue.is_for_seed()).then_some(connected);
             }
             Err(error) => {
                 let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
@@ -333,9 +334,9 @@ async fn drive(mut name: Name, trust: Trust, timing: Timing, queue: Arc<Queue>, 
                 // If the peer refuses every credential, only an operator can fix the problem, so a single warning is
                 // logged. Other failures cause a warning only if they persist, because a node that has just started may
                 // not be listening yet.
-                let is_lasting = !is_refusal && failures == FAILURES;
-                let is_shut_out = is_refusal && in_a_row == trust.proofs().max(1);
-                report_failure(&address, &error, is_lasting || is_shut_out, is_refusal && in_a_row == 1);
+                let is_lasting =
+                    if is_refusal { in_a_row == trust.proofs().max(1) } else { failures == FAILURES };
+                report_failure(&address, &error, is_lasting, is_refusal && in_a_row == 1);
                 let _early = tokio::time::timeout(pause, queue.retry.notified()).await;
                 pause = (pause * 2).min(timing.backoff_max);
                 queued_since = (!queue.is_empty()).then_some(began);
@@ -368,13 +369,11 @@ fn report_loss(address: &str, error: &io::Error, brief: u64, results: &Refusals)
     results.note_refused(address, reason.into());
 }
 
-/// Logs why a link replaces its connection, and returns true, unless it is merely trying a seed's next machine.
-fn report_renewal(queue: &Queue, reason: Arguments) -> bool {
-    let is_fault = !queue.is_for_seed();
-    if is_fault {
+/// Logs why a link replaces its connection, unless it is merely trying a seed's next machine.
+fn report_renewal(queue: &Queue, reason: Arguments) {
+    if !queue.is_for_seed() {
         info!("{reason}; reconnecting");
     }
-    is_fault
 }
 
 /// Returns the IP address that `name` led to and the greeted connection. If the greeting fails, the next attempt uses
@@ -396,7 +395,7 @@ async fn open(
             matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ConnectionAborted);
         *refusals += usize::from(is_refusal);
         if !is_refusal || refusals.is_multiple_of(trust.proofs().max(1)) {
-            name.move_on(connected);
+            name.left = Some(connected);
         }
     }
     Ok((connected, greeted?))

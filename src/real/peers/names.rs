@@ -45,7 +45,7 @@ pub struct Name {
     /// link that reconnects often would never see the result of a slow lookup.
     lookup: Option<(JoinHandle<io::Result<Vec<SocketAddr>>>, Instant)>,
     /// The address that the link left last. The next connection starts with the address after it.
-    left: Option<SocketAddr>,
+    pub left: Option<SocketAddr>,
 }
 
 impl Name {
@@ -80,23 +80,19 @@ impl Name {
         } else if !self.is_literal() {
             let _outdated = self.resolve(patience / 2).await;
         }
+        let mut addresses = self.addresses.clone();
         if let Some(left) = self.left {
-            self.addresses
+            addresses
                 .order_by_key(|&address| (address.is_ipv4() != left.is_ipv4(), address <= left, address));
         }
         let mut failure = io::Error::other("the name has no address");
-        for address in &self.addresses {
+        for address in addresses {
             match socket::connect(&address.to_string(), patience).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failure = error,
             }
         }
         Err(failure)
-    }
-
-    /// Makes the next connection try the name's other addresses before `address`.
-    pub fn move_on(&mut self, address: SocketAddr) {
-        self.left = Some(address);
     }
 
     /// Completes once the name no longer resolves to `connected`, or stands for other machines too and `may_roam`.

@@ -1,6 +1,5 @@
 //! Client connections. Each connection consists of a socket and a [`Session`].
 
-use std::boxed::Box;
 use std::format;
 use std::io;
 use std::pin::pin;
@@ -21,7 +20,7 @@ use crate::real::redis::budget::EVICTED;
 use crate::real::redis::clients::Ends;
 use crate::real::redis::server::Server;
 use crate::real::redis::session::{STRANGER_MAX, Session};
-use crate::real::redis::traffic::Traffic;
+use crate::real::redis::traffic::{Running, Traffic};
 use crate::real::tls::transport::{Exchanged, Transport};
 
 /// The buffer space reserved for each read, in bytes. The buffer grows only as bytes arrive, regardless of any declared
@@ -40,6 +39,8 @@ const PIPELINE_REST: Duration = Duration::from_secs(1);
 /// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
 /// or the partial request would stay in memory indefinitely.
 pub const STALL: Duration = Duration::from_secs(30);
+/// How often a half-closed connection checks within [`STALL`] whether its commands advance.
+const STANDSTILL_CHECKS: u32 = 30;
 /// The input that a client with unread replies must send within [`STALL`] to keep its connection.
 const PROGRESS_MIN: usize = 256 << 10;
 /// The maximum time spent reading and discarding input before a connection is closed.
@@ -162,6 +163,27 @@ async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
+/// Completes once a half-closed connection counts as abandoned. Until the node sends a reply, a client that has timed
+/// out and gone looks like one that is still reading. A connection therefore ends if its commands stand still for
+/// `patience`, and can be evicted much earlier. Otherwise, the retries of a few clients could fill every place.
+async fn abandoned(ended: Option<Instant>, working: &Running, known: Option<&Known>, patience: Duration) {
+    let (mut since, pause) = (ended.unwrap_or_else(Instant::now), patience / STANDSTILL_CHECKS);
+    while since.elapsed() < patience || working.any() {
+        if working.any() {
+            since = Instant::now();
+        }
+        let eviction = async {
+            match known.filter(|_| since.elapsed() >= pause) {
+                Some(known) => known.lapse().await,
+                None => std::future::pending().await,
+            }
+        };
+        if tokio::time::timeout(pause, eviction).await.is_ok() {
+            return;
+        }
+    }
+}
+
 struct Connection {
     traffic: Arc<Traffic>,
     /// The permits for long pipelines, and the one that this connection holds.
@@ -181,8 +203,7 @@ struct Connection {
     written: usize,
     /// While replies are waiting: when the client last made progress, and the bytes received or consumed since.
     unread: Option<(Instant, usize)>,
-    /// When the client half-closed the connection, or last received a reply after that. Until a reply is sent, a client
-    /// that has timed out and gone looks the same, so the connection ends after [`STALL`] without a reply.
+    /// When the client half-closed the connection, or when the last reply after that was sent or discarded.
     ended: Option<Instant>,
     /// Since when replies can no longer be delivered. As in Redis, the commands that have arrived still run, but only
     /// for [`STALL`]: during an outage, each may take a whole timeout, and abandoned connections would pile up.
@@ -207,7 +228,6 @@ impl Connection {
 
     async fn run(&mut self, patience: Duration, mut stop: watch::Receiver<bool>) -> io::Result<()> {
         let mut stopping = pin!(stop.wait_for(|&stop| stop));
-        let mut eviction = None;
         loop {
             while self.turn()? {
                 tokio::task::yield_now().await;
@@ -222,9 +242,6 @@ impl Connection {
                 end(&mut self.transport).await?;
                 return if self.ended.is_some() { Ok(()) } else { discard(&mut self.transport).await };
             }
-            if let Some(known) = self.known.take_if(|_| self.ended.is_some()) {
-                eviction = Some(Box::pin(known.lapse()));
-            }
             // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
             let is_full = self.input.len() - self.used >= self.ahead_max().max(self.session.needed());
             let room = !is_full && !over && self.rests_until.is_none();
@@ -232,13 +249,14 @@ impl Connection {
                 is_full && !self.output.is_empty() && self.session.is_known() && self.long_pipeline.is_none();
             self.input.reserve(if room { READ } else { 0 });
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
-            let gives_up = self.gone_since.or(self.ended).map(|since| since + patience);
-            let patience = patience.saturating_sub(self.unread_for());
+            let gives_up = self.gone_since.map(|since| since + patience);
+            let stalls_in = patience.saturating_sub(self.unread_for());
+            let abandoned = abandoned(self.ended, &self.session.working, self.known.as_ref(), patience);
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
                 () = sleep_until(gives_up), if gives_up.is_some() => return Err(io::ErrorKind::TimedOut.into()),
-                Some(()) = async { Some(eviction.as_mut()?.await) } => return Ok(()),
+                () = abandoned, if self.ended.is_some() => return Ok(()),
                 Some(answers) = self.answers.recv() => {
                     self.session.answer(answers);
                     while let Ok(answers) = self.answers.try_recv() {
@@ -261,7 +279,7 @@ impl Connection {
                 },
                 permit = acquire(&self.pipelines), if wants_more => self.long_pipeline = permit,
                 _ = &mut stopping, if !self.session.is_closing() => self.session.close(),
-                () = stall(patience), if awaits_client => {
+                () = stall(stalls_in), if awaits_client => {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
             }
@@ -357,6 +375,7 @@ impl Connection {
         while !self.output.is_empty() {
             if self.gone_since.is_some() {
                 (self.output, self.written, self.unread) = (Vec::new(), 0, None);
+                self.ended = self.ended.map(|_| Instant::now());
                 return true;
             }
             match self.transport.try_write(&self.output[self.written..]) {
@@ -492,6 +511,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_half_closed_connection_outlasts_a_long_command() {
+        let (inbox, mut outlet) = inbox::new();
+        let (_keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        client.write_all(b"RENAME a b\r\n").await.expect("the connection is open");
+        client.shutdown().await.expect("the connection is open");
+        tokio::time::sleep(PATIENCE * 3).await;
+        let mut reply = String::new();
+        tokio::select! {
+            read = client.read_to_string(&mut reply) => drop(read.expect("the reply is text")),
+            () = async { loop { next(&mut outlet).await; } } => {}
+        }
+        assert!(reply.starts_with('-'), "{reply}");
+    }
+
+    #[tokio::test]
     async fn a_client_that_has_given_up_on_its_command_makes_room_for_a_new_one() {
         let (inbox, _outlet) = inbox::new();
         let (strangers, (keep, stop)) = (Strangers::default(), watch::channel(false));
@@ -500,6 +535,8 @@ mod tests {
         tokio::time::sleep(PATIENCE / 4).await;
         assert!(!strangers.make_room(), "the client is still waiting");
         drop((client, stop));
+        tokio::time::sleep(PATIENCE / 4).await;
+        assert!(!strangers.make_room(), "a pipeline that advances looks the same so far");
         let evicted = async {
             while !strangers.make_room() {
                 tokio::time::sleep(Duration::from_millis(1)).await;

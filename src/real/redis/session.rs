@@ -41,6 +41,7 @@ use crate::real::redis::resp::{self, Dialect, Parsed, ProtocolError, Value};
 use crate::real::redis::server::{Server, Transactions};
 use crate::real::redis::shape::Shape;
 use crate::real::redis::task::Task;
+use crate::real::redis::traffic::Running;
 use crate::real::redis::transaction::{Transaction, Watches};
 use crate::real::redis::turns::{Lane, Turns};
 use crate::real::redis::users::{Login, Right, User};
@@ -110,6 +111,8 @@ pub struct Session {
     needed: usize,
     /// Whether the next command must wait for all in-flight requests to complete.
     waits_for_all: bool,
+    /// The multi-step commands that are no longer waiting for their turn.
+    pub working: Running,
     /// The number of writes started since the last call to [`Session::rest`].
     writes: u32,
     /// The name of the last command, for `CLIENT LIST`.
@@ -150,6 +153,7 @@ impl Session {
             batched: 0,
             needed: 1,
             waits_for_all: false,
+            working: Running::default(),
             writes: 0,
             called: Vec::new(),
             transaction: None,
@@ -686,7 +690,7 @@ impl Session {
             touches.iter().find(|touch| touch.writes_strong(&strong)).and_then(Touch::key).cloned();
         let timeout = task.options.timeout;
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
-        let counted = self.server.traffic.tasks.begin();
+        let (counted, begin_work) = (self.server.traffic.tasks.begin(), self.working.later());
         tokio::spawn(async move {
             let _counted = counted;
             // By now, the session no longer charges for the same bytes.
@@ -705,6 +709,7 @@ impl Session {
                     return ticket.answer(Answer::Reply(Value::Error(error)));
                 }
             };
+            let _working = begin_work();
             ticket.answer(Answer::Reply(running.await));
         });
         true

@@ -33,6 +33,12 @@ impl Running {
         self.0.clone()
     }
 
+    /// Returns a function that works like [`Running::begin`].
+    pub fn later(&self) -> impl FnOnce() -> Option<Arc<()>> + use<> {
+        let weak = Arc::downgrade(&self.0);
+        move || weak.upgrade()
+    }
+
     pub fn any(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }

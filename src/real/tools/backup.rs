@@ -275,7 +275,7 @@ fn copy(node: &Remote, index: usize, partial: &Path, salvages: bool) -> io::Resu
             && copy_changing(&moment, partial, &mut missed)?
             && copy_tables(&moment.folder, partial, salvages, &mut missed)?
         {
-            return check_log(&moment, partial);
+            return check_log(&moment, partial, salvages);
         }
     }
     let what = "the node replaces its tables faster than they can be copied: choose a directory on the same \
@@ -284,15 +284,15 @@ fn copy(node: &Remote, index: usize, partial: &Path, salvages: bool) -> io::Resu
 }
 
 /// Fails unless a recovery from the copy would find every write that was durable at `moment`.
-fn check_log(moment: &Moment, partial: &Path) -> io::Result<()> {
+fn check_log(moment: &Moment, partial: &Path, salvages: bool) -> io::Result<()> {
     let found = look(partial, false)?;
     let what = match (found.end, found.findings.first()) {
         (Some(end), _) if Some(end.0) < moment.durable => "the end of the node's log is damaged".into(),
         (None, Some(it)) => format!("{} is damaged at byte {}: {}", it.file, it.offset, it.what),
         (None, None) => "the node's log and manifest are missing".into(),
-        _ if moment.layouts().is_none() && moment.is_member() => {
-            let what =
-                "the node's layout files are missing: restart the node, which writes them again, and retry";
+        _ if moment.layouts().is_none() && moment.is_member() && !salvages => {
+            let what = "the node's layout files are missing: pass --salvage to copy its data without them, and \
+                 restart the node, which writes them again";
             return Err(error(ErrorKind::InvalidData, &moment.folder, what));
         }
         _ => return Ok(()),
