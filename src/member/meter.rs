@@ -29,6 +29,8 @@ pub struct Usage {
     pub fill: u8,
     /// The free space on the file system, in bytes, if it is known.
     pub free: Option<u64>,
+    /// The number of other members whose data is on the same file system.
+    pub other_members: u16,
 }
 
 /// The signals behind a node's load. Each is a moving average, in percent of the time.

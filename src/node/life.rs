@@ -261,7 +261,7 @@ pub fn settle(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
-    at.replica.store.engine.note_free(env.usage.free);
+    at.replica.store.engine.note_free(env.usage.free, env.usage.other_members);
     if !at.replica.store.engine.is_full() || at.repair.table.needs_new_life() {
         note_loss(shared, &mut at.replica, env)?;
     }

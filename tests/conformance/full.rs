@@ -275,7 +275,7 @@ fn a_reserve_that_cannot_fit_leaves_the_free_space_alone() {
     let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
     let attempts = |store: &mut Store<SimDisk>| {
         let has_grown = |_: &u32| {
-            store.engine.note_free(store.disk.free());
+            store.engine.note_free(store.disk.free(), 0);
             store.engine.restore_reserve(&mut store.disk)
         };
         (0..100).filter(has_grown).count()
@@ -296,7 +296,26 @@ fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
         store.engine.restore_reserve(&mut store.disk);
     }
     store.disk.set_capacity(None);
-    store.engine.note_free(Some(0));
+    store.engine.note_free(Some(0), 0);
     (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
     assert!(!store.engine.is_full());
+}
+
+#[test]
+fn stores_on_one_disk_share_the_headroom_but_each_may_restore_its_whole_reserve() {
+    let mut disk = SimDisk::new();
+    disk.set_capacity(Some(500_000));
+    let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
+    (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
+    store.disk.set_capacity(None);
+    store.engine.note_free(Some(2 << 20), 7);
+    (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
+    assert!(!store.engine.is_full());
+    store.engine.put(b"key", Some(&[0; 1_000]), &mut store.disk).expect("the disk has room");
+    store.engine.close(&mut store.disk).expect("the disk works");
+    let mut store = Store::must_open(small(), store.disk);
+    for (others, is_short) in [(0, false), (u16::MAX, true)] {
+        store.engine.note_free(Some(1 << 20), others);
+        assert_eq!(store.engine.is_short_of_space(), is_short);
+    }
 }

@@ -565,4 +565,8 @@ fn a_node_uses_its_reserve_to_record_that_its_disk_is_an_old_copy() {
     table.advance(Duration::from_secs(10));
     assert!(table.halts.is_empty(), "{:?}", table.halts);
     assert_eq!([Fact::GenerationRaised, Fact::DiskRebuilt].map(|fact| table.count(fact)), [1, 1]);
+    // The store must also record that it belongs to the new identity.
+    let config = table.crash(3);
+    table.boot(config).expect("it starts");
+    assert!(table.nodes[&3].look().is_complete());
 }

@@ -120,7 +120,7 @@ impl Witness {
         let (recorded, reached, checked, cleared, unsaved, waited) = Default::default();
         let mut witness =
             Witness { runs, blind_start, recorded, reached, checked, marks, cleared, unsaved, waited };
-        witness.record(store, disk);
+        witness.record_start(store, disk);
         witness
     }
 
@@ -128,7 +128,18 @@ impl Witness {
     pub fn reborn(&mut self, identity: &Identity, store: &mut Store, disk: &mut dyn Disk) {
         self.runs.begin(identity, store.appended());
         (self.reached, self.blind_start) = (None, None);
+        self.record_start(store, disk);
+    }
+
+    /// Logs a new birth even on a full disk. A rebuild can end there, after which the store would look
+    /// [foreign](is_foreign).
+    fn record_start(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         self.record(store, disk);
+        if self.recorded.is_none() && self.runs.starts.len() == 1 {
+            let mut note = Vec::new();
+            keyspace::encode_value(&self.runs, &mut note);
+            store.engine.add_to_frame(keyspace::RUNS, Some(&note));
+        }
     }
 
     fn record(&mut self, store: &mut Store, disk: &mut dyn Disk) {

@@ -10,8 +10,8 @@
 //! 05 · key                                   a promise for a register
 //! ```
 //!
-//! Entries in the two indexes have empty values. Every other value begins with its format version, except for the pages
-//! of the [saved trees](crate::node::replica::saved_trees).
+//! Entries in the two indexes have empty values. Every other value begins with its format version, except for `pin` and
+//! the pages of the [saved trees](crate::node::replica::saved_trees).
 
 use alloc::vec::Vec;
 

@@ -34,8 +34,8 @@ pub struct Report {
     pub ring: Vec<String>,
     /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
-    /// The number of slots with a replica that this node reaches. Stand-ins alone can serve only keys with hints.
-    slots_reached: usize,
+    /// See [`is_isolated`].
+    is_isolated: bool,
     /// See [`is_refilling`].
     pub is_refilling: bool,
     pub outage: Outage,
@@ -59,7 +59,7 @@ impl Report {
             repair_age: look.repair_age(now),
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
-            slots_reached: slots_reached(look),
+            is_isolated: is_isolated(look),
             is_refilling: is_refilling(look, &status),
             outage,
             founding: look.placement().map_or(0, |placement| placement.layout().founding.id),
@@ -76,16 +76,18 @@ impl Report {
     /// node is not ready if it can serve fewer than half of the slots, for example because it is on the minority side
     /// of a partition.
     pub fn is_ready(&self) -> bool {
-        self.slots_served >= u32::from(SLOTS) / 2
-            && self.slots_reached >= usize::from(SLOTS) / 2
-            && !self.is_refilling
+        self.slots_served >= u32::from(SLOTS) / 2 && !self.is_isolated && !self.is_refilling
     }
 }
 
-fn slots_reached(look: Look) -> usize {
+/// Returns whether this node is in a minority of the members that has no replica of most slots. Stand-ins can then take
+/// all writes, but a read fails if it finds neither a replica nor a hint.
+fn is_isolated(look: Look) -> bool {
+    let Some(placement) = look.placement() else { return false };
+    let members = placement.layout().members();
     let is_reached = |start| look.replicas_of(Slot(start)).iter().any(|&node| look.reaches(node));
-    let runs = look.placement().into_iter().flat_map(Placement::runs);
-    runs.filter(|run| is_reached(run.start)).map(|run| run.len()).sum()
+    let slots: usize = placement.runs().filter(|run| is_reached(run.start)).map(|run| run.len()).sum();
+    2 * slots < SLOTS.into() && 2 * members.iter().filter(|it| look.reaches(it.node)).count() < members.len()
 }
 
 /// Returns whether this node has yet to restore the copies of a lost disk, while another member can take its clients.

@@ -25,6 +25,8 @@ pub struct Gauges {
     idle_before: time::Duration,
     space: Arc<Space>,
     readers: Readers,
+    /// The number of members in the process.
+    members: u16,
 }
 
 /// The latest measurement of the file system.
@@ -36,7 +38,6 @@ struct Space {
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
-    /// The process's `members` share its free space equally, because they all compact at the same time.
     pub fn spawn(
         directory: Arc<Directory>,
         members: u16,
@@ -44,14 +45,13 @@ impl Gauges {
         readers: Readers,
     ) -> io::Result<Gauges> {
         let space = Arc::new(Space { fill: AtomicU8::new(0), free: AtomicU64::new(UNKNOWN) });
-        let gauges = Gauges { idle_before: idle.total(), idle, space, readers };
+        let gauges = Gauges { idle_before: idle.total(), idle, space, readers, members };
         let shared = Arc::downgrade(&gauges.space);
         thread::Builder::new().name("fill".into()).spawn(move || {
             let mut was_displaced = false;
             while let Some(space) = shared.upgrade() {
                 was_displaced = report_displacement(&directory, was_displaced);
-                let share = |(fill, free): (u8, u64)| (fill, free.div_ceil(members.into()));
-                let (fill, free) = measure(&directory).map_or((0, UNKNOWN), share);
+                let (fill, free) = measure(&directory).unwrap_or((0, UNKNOWN));
                 space.fill.store(fill, Ordering::Relaxed);
                 space.free.store(free, Ordering::Relaxed);
                 thread::sleep(FILL_EVERY);
@@ -72,6 +72,7 @@ impl Gauges {
             refused: requests + frames,
             fill: self.space.fill.load(Ordering::Relaxed),
             free,
+            other_members: self.members - 1,
         }
     }
 }

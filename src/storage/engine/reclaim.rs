@@ -9,9 +9,11 @@ use crate::storage::error::Poisoned;
 const ONE_IN: u64 = 8;
 
 impl Engine {
-    /// Records the free space on the disk, in bytes, or `None` if the driver cannot measure it.
-    pub fn note_free(&mut self, free: Option<u64>) {
+    /// Records the free space on the disk, in bytes, or `None` if the driver cannot measure it. The `others` stores
+    /// on the same disk get equal shares of the headroom, because they all compact at the same time.
+    pub fn note_free(&mut self, free: Option<u64>, others: u16) {
         self.reserve.note_free(free);
+        let free = free.map(|free| free / (u64::from(others) + 1));
         if self.is_full() {
             self.headroom.may_include_reserve = true;
             return;

@@ -548,7 +548,7 @@ fn a_growing_value_is_rejected_unsent_if_no_majority_has_space() {
         let (before, held) = (Previous::of(&Siblings::default()), testing::written("old"));
         bench.replica.store.save(&key, before, &held, &mut bench.disk).expect("the disk has space");
         bench.sync();
-        bench.replica.store.engine.note_free(Some(0));
+        bench.replica.store.engine.note_free(Some(0), 0);
         bench.hear(NodeId(2), Standing { load: Load { busy: 0, fill }, ..Standing::default() });
         let request = Request { key, command, options: Options::default(), id };
         let asker = Asker::Client(ClientTag(1));
