@@ -307,6 +307,9 @@ fn stores_on_one_disk_share_the_headroom_but_each_may_restore_its_whole_reserve(
     disk.set_capacity(Some(500_000));
     let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
     (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
+    while store.files(FileKind::Reserve) > 0 {
+        store.engine.restore_reserve(&mut store.disk);
+    }
     store.disk.set_capacity(None);
     store.engine.note_free(Some(2 << 20), 7);
     (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));

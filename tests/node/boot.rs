@@ -10,6 +10,7 @@ use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::member::gossip::Join;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::identity;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
@@ -17,6 +18,7 @@ use kvsim::node::request::{Command, Outcome, Rejection, Request};
 use kvsim::node::status::Reachability;
 use kvsim::ring::strong::StrongPrefixes;
 use kvsim::sim::world::disk::SimDisk;
+use kvsim::storage::RESERVE;
 
 use crate::table::{Table, config, edit, get};
 
@@ -565,7 +567,23 @@ fn a_node_uses_its_reserve_to_record_that_its_disk_is_an_old_copy() {
     table.advance(Duration::from_secs(10));
     assert!(table.halts.is_empty(), "{:?}", table.halts);
     assert_eq!([Fact::GenerationRaised, Fact::DiskRebuilt].map(|fact| table.count(fact)), [1, 1]);
-    // The store must also record that it belongs to the new identity.
+}
+
+#[test]
+fn a_store_that_was_rebuilt_on_a_full_disk_does_not_look_foreign() {
+    let mut table = Table::new(3);
+    table.fill(3, "value");
+    let config = table.crash(3);
+    // `kvnode backup` marks its copy in the same way.
+    let disk = table.disks.get_mut(&3).expect("a disk");
+    let mut restored = identity::read(disk).expect("it is readable").expect("it exists");
+    let known = restored.generation;
+    identity::raise(&mut restored, known, 7, 0, disk).expect("the disk works");
+    disk.remove(RESERVE).expect("the file exists");
+    disk.set_capacity(Some(disk.used() + 200_000));
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(10));
+    assert!(table.nodes[&3].look().is_full() && table.count(Fact::DiskRebuilt) == 1);
     let config = table.crash(3);
     table.boot(config).expect("it starts");
     assert!(table.nodes[&3].look().is_complete());
