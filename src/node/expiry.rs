@@ -444,6 +444,17 @@ mod tests {
     }
 
     #[test]
+    fn a_disk_is_crowded_long_before_it_is_short_of_space() {
+        let mut bench = sole_node();
+        for (fill, expected) in [(CROWDED - 1, false), (CROWDED, true)] {
+            let mut standing = bench.view.own_standing();
+            standing.load.fill = fill;
+            bench.view.publish(standing);
+            assert_eq!(bench.act(|replica, ctx| is_crowded(replica, ctx)), expected);
+        }
+    }
+
+    #[test]
     fn each_replica_waits_one_turn_longer_than_the_replica_before_it() {
         let mut bench = Bench::new(3);
         bench.act(|_, ctx| {

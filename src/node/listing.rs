@@ -108,6 +108,14 @@ mod tests {
     use super::*;
     use alloc::vec;
 
+    #[test]
+    fn a_page_must_end_at_a_possible_key() {
+        let is_valid = |slot, len| {
+            KeyPage { entries: vec![], next: Some((Slot(slot), Bytes::new(&vec![0; len]))) }.is_valid()
+        };
+        assert!(is_valid(SLOTS - 1, KEY_MAX) && !is_valid(SLOTS, 1) && !is_valid(0, KEY_MAX + 1));
+    }
+
     /// A listing resumes after a key by appending a zero byte to it.
     #[test]
     fn a_range_can_begin_just_after_the_longest_key() {

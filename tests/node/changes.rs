@@ -40,7 +40,7 @@ fn forcing_a_layout_requires_a_lost_majority_and_the_exact_set_of_missing_nodes(
     }
     force(&mut table, 3, &[1, 2]);
     table.advance(A_WHILE);
-    assert_eq!(table.members(3), Some(vec![3]));
+    assert_eq!((table.members(3), table.count(Fact::LayoutForced)), (Some(vec![3]), 1));
     assert_eq!([table.get(3, "k0").0, table.get(3, "strong:k").0], [["v"]; 2]);
 }
 

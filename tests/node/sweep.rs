@@ -15,6 +15,7 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::{Message, NO_REPLY};
+use kvsim::node::replica::promises;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
 use kvsim::sim::world::disk::SimDisk;
@@ -578,4 +579,21 @@ fn a_restart_withdraws_the_floor_from_the_slots_that_have_moved_away() {
     let config = table.crash(4);
     table.boot(config).expect("the node starts");
     assert!(!has_floor(&table));
+}
+
+/// A later write to a strong key must outrank the tombstones that the sweep has removed.
+#[test]
+fn a_new_member_learns_how_far_its_sources_have_swept() {
+    let mut table = table();
+    table.put(1, "strong:key", "value");
+    delete(&mut table, 1, "strong:key");
+    table.advance(EVERY.saturating_mul(6));
+    let swept = table.nodes[&1].look().floor();
+    table.add(4);
+    while table.members(4).is_none_or(|members| members.len() < 4) {
+        table.advance(Duration::from_millis(100));
+    }
+    let disk = table.disks.get_mut(&4).expect("a disk");
+    let known = promises::swept_series(table.nodes.get_mut(&4).expect("it runs").store(), disk);
+    assert!(swept > 0 && known.is_ok_and(|known| known >= swept), "{known:?}, {swept}");
 }

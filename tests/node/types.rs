@@ -497,6 +497,21 @@ fn a_plain_write_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_
 }
 
 #[test]
+fn a_delete_waits_for_late_replicas_although_the_only_stand_in_has_met_its_quorum() {
+    let mut table = Table::new(4);
+    let (replicas, others) = table.replicas("set");
+    table.partition(&[replicas[0], others[0]]);
+    let tag = table.ask(replicas[0], delete("set", None));
+    table.deliver();
+    while table.count(Fact::HintStored) == 0 {
+        table.advance(Duration::from_millis(1));
+    }
+    assert!(!table.replies.contains_key(&tag));
+    table.advance(Duration::from_secs(2));
+    assert_matches!(table.replies[&tag], Outcome::Written { .. });
+}
+
+#[test]
 fn a_full_hash_of_counters_keeps_counting_without_its_first_replica() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("hits");
