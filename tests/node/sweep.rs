@@ -15,10 +15,11 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::{Message, NO_REPLY};
-use kvsim::node::replica::promises;
+use kvsim::node::replica::keyspace;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
 use kvsim::sim::world::disk::SimDisk;
+use kvsim::storage::Engine;
 
 use crate::table::{Table, at, edit, get, noise, put_with, strict};
 
@@ -593,7 +594,9 @@ fn a_new_member_learns_how_far_its_sources_have_swept() {
     while table.members(4).is_none_or(|members| members.len() < 4) {
         table.advance(Duration::from_millis(100));
     }
-    let disk = table.disks.get_mut(&4).expect("a disk");
-    let known = promises::swept_series(table.nodes.get_mut(&4).expect("it runs").store(), disk);
-    assert!(swept > 0 && known.is_ok_and(|known| known >= swept), "{known:?}, {swept}");
+    // A new member also adopts the floor, but other members cannot, so the test reads the note itself.
+    let mut disk = table.disks[&4].clone();
+    let (mut engine, _) = Engine::open(Default::default(), &mut disk).expect("the disk is intact");
+    let note = engine.get(keyspace::SWEPT_SERIES, &mut disk).expect("the disk is intact").expect("a note");
+    assert_eq!(keyspace::decode_value(&note), Ok(swept));
 }
