@@ -128,8 +128,8 @@ struct Backup {
     /// backup consists mostly of hard links.
     #[arg(value_name = "DIR")]
     target: PathBuf,
-    /// Copy damaged tables as they are, and accept a member's lost directory, instead of failing. Use this if no other
-    /// replica can repair the damage.
+    /// Copy damaged tables as they are, and accept a member's lost directory or layout files, instead of failing. Use
+    /// this if no other replica can repair the damage.
     #[arg(long)]
     salvage: bool,
     /// The node's host and client port.

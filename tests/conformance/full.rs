@@ -285,9 +285,8 @@ fn a_reserve_that_cannot_fit_leaves_the_free_space_alone() {
     assert!(attempts(&mut store) > 0 && !store.engine.is_full());
 }
 
-/// A file system reports no free space to a privileged process that can still write.
-#[test]
-fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
+/// Returns a store that has given up its reserve of 1 MiB, on a disk that has room again.
+fn without_reserve() -> Store<SimDisk> {
     let mut disk = SimDisk::new();
     disk.set_capacity(Some(500_000));
     let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
@@ -296,6 +295,13 @@ fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
         store.engine.restore_reserve(&mut store.disk);
     }
     store.disk.set_capacity(None);
+    store
+}
+
+/// A file system reports no free space to a privileged process that can still write.
+#[test]
+fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
+    let mut store = without_reserve();
     store.engine.note_free(Some(0), 0);
     (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
     assert!(!store.engine.is_full());
@@ -303,14 +309,7 @@ fn a_report_of_no_free_space_does_not_keep_the_reserve_from_returning() {
 
 #[test]
 fn stores_on_one_disk_share_the_headroom_but_each_may_restore_its_whole_reserve() {
-    let mut disk = SimDisk::new();
-    disk.set_capacity(Some(500_000));
-    let mut store = Store::must_open(Config { reserve_bytes: 1 << 20, ..small() }, disk);
-    (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
-    while store.files(FileKind::Reserve) > 0 {
-        store.engine.restore_reserve(&mut store.disk);
-    }
-    store.disk.set_capacity(None);
+    let mut store = without_reserve();
     store.engine.note_free(Some(2 << 20), 7);
     (0..100).for_each(|_| _ = store.engine.restore_reserve(&mut store.disk));
     assert!(!store.engine.is_full());
