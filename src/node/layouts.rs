@@ -156,9 +156,7 @@ fn after_adoption(
 /// Returns whether this node has lost its layout file, and `history` is older than the last layout under which it
 /// received slots. Under that history, the node would remove those slots as surplus.
 fn predates_data(history: &History, cluster: &Cluster, at: &Mechanisms) -> bool {
-    let is_later =
-        |whole: LayoutId| whole.founding == history.id().founding && whole.version > history.id().version;
-    cluster.placement().is_none() && at.replica.completeness.whole().is_some_and(is_later)
+    cluster.placement().is_none() && at.replica.completeness.has_outlived(history.id())
 }
 
 /// Discards what this node has learned under layouts that `history` leaves out. `series` is the newest known series.

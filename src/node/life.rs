@@ -10,15 +10,14 @@ use crate::node::cluster::testimony::Testimony;
 use crate::node::context::{Context, Shared};
 use crate::node::duplicate::Encounter;
 use crate::node::fact::Fact;
-use crate::node::identity::{self, Loss};
+use crate::node::identity::{self, Loss, Memory};
 use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::outbox::Halt;
 use crate::node::replica::numbering::OwnLoss;
+use crate::node::replica::{Replica, acquaintances, keyspace};
 use crate::node::responses::prompt;
-
-use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
 use crate::ring::placement::Placement;
 use crate::storage::{self, Position};
@@ -247,6 +246,8 @@ pub fn begin_series(
         Err(DiskError::Full) => return Ok(()),
         Err(error) => return Err(error),
     }
+    // The note exposes an older identity file, whose series the node would use again.
+    let _optional = at.replica.store.write(keyspace::SERIES, &shared.identity.series, env.disk);
     at.replica.numbering.begin_series(&shared.identity);
     at.repair.sweep.begin_series(shared.ops.peek(), env.now.mono);
     env.out.facts.push(Fact::SeriesBegun);
@@ -275,6 +276,10 @@ pub fn settle(
 /// Records that this node's data is complete. From now on, the node serves reads for all its slots. Returns false if
 /// the disk is full, in which case the next rebuild makes another attempt.
 pub fn complete(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<bool, DiskError> {
+    // The store's record of this run must be durable first, or a crash would make the store look foreign.
+    if shared.identity.memory == Memory::New && replica.store.engine.sync_with_reserve(env.disk).is_err() {
+        return Ok(false);
+    }
     match replica.store.engine.with_reserve(env.disk, |disk| identity::settle(&mut shared.identity, disk)) {
         Ok(()) => replica.completeness.clear(&mut replica.store, env.disk),
         Err(DiskError::Full) => return Ok(false),

@@ -488,6 +488,8 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
     } else if let Some(key) = message.for_quorum() {
         ctx.meter.slots.note(key);
         ctx.clients.note_served();
+    } else if message.is_bulk() {
+        ctx.responses.note_supply(sender.node, ctx.now.mono);
     }
 }
 

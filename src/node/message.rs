@@ -27,6 +27,8 @@ use crate::ring::history::History;
 
 /// The operation ID for messages that need no reply.
 pub const NO_REPLY: OpId = OpId(0);
+/// The size from which repairs can hold up a link, in bytes.
+const BULK_MIN: usize = 1_000;
 
 /// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
 /// carry the same write share a single copy of its data.
@@ -255,6 +257,14 @@ impl Message {
     /// Returns whether the message is a reply that normally waits for no sync.
     pub fn skips_sync(&self) -> bool {
         matches!(self, Message::Fetched { .. } | Message::Stored { ack: Some(Ack::InMemory), .. })
+    }
+
+    /// Returns whether the message carries data for a transfer, or a large value for a repair.
+    pub fn is_bulk(&self) -> bool {
+        match self {
+            Message::Exchange(page) | Message::Tagged(_, page) => !page.entries().is_empty(),
+            _ => matches!(self, Message::Store { op: NO_REPLY, .. }) && self.value_bytes() >= BULK_MIN,
+        }
     }
 
     /// Returns whether the message is a response to a request from its recipient.

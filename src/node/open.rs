@@ -6,6 +6,7 @@ use core::fmt;
 use crate::base::id::Slot;
 use crate::base::id::{ClusterId, NodeId};
 use crate::base::rng::Stream;
+use crate::causal::dot::SERIES_MAX;
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::member::meter::LoadMeter;
 use crate::node::arrivals::Arrivals;
@@ -32,8 +33,8 @@ use crate::node::repair::recount::Recount;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
-use crate::node::replica::completeness::Completeness;
-use crate::node::replica::keyspace::IRREPLACEABLE;
+use crate::node::replica::completeness::{self, Completeness};
+use crate::node::replica::keyspace::{IRREPLACEABLE, SERIES};
 use crate::node::replica::numbering::Numbering;
 use crate::node::replica::store::Store;
 use crate::node::responses::Responses;
@@ -52,12 +53,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     let (mut store, recovery) = open_store(&config, &identity, env)?;
     disown_foreign_store(&mut identity, &mut store, &mut rng, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
-    let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
-    if let Some(notes) = &notes
-        && notes.repair(env.disk).map_err(OpenError::Disk)?
-    {
-        env.out.facts.push(Fact::LayoutCopyLost);
-    }
+    let notes = open_notes(&mut store, env).map_err(OpenError::Disk)?;
     let cluster = Cluster::open(notes, &config, &identity, &mut store, env);
     check_trees(&mut store, &recovery, &identity, &cluster, &config, env)?;
     let completeness = Completeness::open(&identity, cluster.layout(), &mut store, env.disk);
@@ -111,6 +107,19 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     Ok((shared, cluster, at))
 }
 
+/// Loads the layouts and the vote, or returns `None` if they are lost. Layout files that are older than the store count
+/// as lost. Under them, the node would remove the slots that it has gained since, and later vouch for the empty slots.
+fn open_notes(store: &mut Store, env: &mut Env) -> Result<Option<Notes>, DiskError> {
+    let Some(notes) = Notes::open(env.disk)? else { return Ok(None) };
+    if notes.history.as_ref().is_some_and(|it| completeness::has_outlived(it.id(), store, env.disk)) {
+        return Ok(None);
+    }
+    if notes.repair(env.disk)? {
+        env.out.facts.push(Fact::LayoutCopyLost);
+    }
+    Ok(Some(notes))
+}
+
 /// Brings the notes in the log up to date with the data and the layouts.
 fn restore_notes(at: &mut Mechanisms, ctx: &mut Context) {
     Recount::save(&mut at.replica, ctx);
@@ -151,16 +160,18 @@ fn check_store_exists(identity: &Identity, disk: &mut dyn Disk) -> Result<(), st
     Err(storage::OpenError::Corrupt { file, offset: 0, what: "the file is missing" })
 }
 
-/// Treats a store that belongs to another identity file like a restored backup, so that the node rebuilds its data.
+/// Treats a store that belongs to another identity file, or to a later one, like a restored backup, so that the node
+/// rebuilds its data.
 fn disown_foreign_store(
     identity: &mut Identity,
     store: &mut Store,
     rng: &mut Stream,
     env: &mut Env,
 ) -> Result<(), OpenError> {
-    if witness::is_foreign(identity, store, env.disk) {
+    let used = store.note::<u32>(SERIES, env.disk).unwrap_or_default();
+    if witness::is_foreign(identity, store, env.disk) || (identity.series..SERIES_MAX).contains(&used) {
         env.out.facts.push(Fact::OldCopyNoticed);
-        let (known, series) = (identity.generation, store.floor.series());
+        let (known, series) = (identity.generation, store.floor.series().max(used));
         identity::raise(identity, known, rng.next(), series, env.disk).map_err(OpenError::Disk)?;
     }
     Ok(())

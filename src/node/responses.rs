@@ -78,6 +78,8 @@ pub struct Responses {
     pub relapses: Relapses,
     /// When each node last responded to a request.
     last: SortedMap<NodeId, Instant>,
+    /// When a page or a repair last arrived from each node.
+    supplied: SortedMap<NodeId, Instant>,
     silent: SortedMap<NodeId, Silence>,
     /// The latest unanswered probe of each node, and when it was sent.
     probes: SortedMap<NodeId, (OpId, Instant)>,
@@ -117,6 +119,7 @@ impl Default for Responses {
             congestion: Congestion::default(),
             relapses: Relapses::default(),
             last: SortedMap::new(),
+            supplied: SortedMap::new(),
             silent: SortedMap::new(),
             probes: SortedMap::new(),
             unannounced: SortedMap::new(),
@@ -134,6 +137,7 @@ impl Responses {
         self.queues.forget(node);
         self.resends.forget(node);
         self.last.remove(&node);
+        self.supplied.remove(&node);
         self.silent.remove(&node);
         self.probes.remove(&node);
     }
@@ -148,6 +152,17 @@ impl Responses {
             self.silent.remove(&node);
             self.reads.note_silence(node, now.since(since), self.writes.punctuality(node));
         }
+    }
+
+    /// Records that a page or a repair has arrived from `node`.
+    pub fn note_supply(&mut self, node: NodeId, now: Instant) {
+        self.supplied.insert(node, now);
+    }
+
+    /// Returns whether `node` has sent a page or a repair within `timeout`. On a narrow link, its responses then arrive
+    /// in bursts, between which it looks silent.
+    pub fn is_supplying(&self, node: NodeId, timeout: Duration, now: Instant) -> bool {
+        self.supplied.get(&node).is_some_and(|&at| now.since(at) < timeout)
     }
 
     /// Records that gossip may have yet to announce generation `life` of `node` to some member. The record ends at

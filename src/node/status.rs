@@ -263,7 +263,8 @@ impl Look<'_> {
     /// Returns whether `node` is unresponsive and may have the only copy of a write that a majority acknowledged.
     pub fn needs_force(self, node: NodeId) -> bool {
         let Some(placement) = self.placement().filter(|_| !self.is_usable(node)) else { return false };
-        placement.loses_majority(&[plan::incomplete(placement, self.cluster.view()), [node].into()].concat())
+        let lost = [plan::incomplete(placement, self.cluster.view()), [node].into()].concat();
+        plan::needs_force(node, &lost, placement, |other| self.is_usable(other))
     }
 
     /// Returns the members that are up but have no vote on the next layout.

@@ -27,6 +27,17 @@ impl Allowance {
         least + self.extra
     }
 
+    /// Returns the shortest round trip so far, or zero if there has been none.
+    pub fn distance(self) -> Duration {
+        self.fastest.unwrap_or_default()
+    }
+
+    /// Gives up the part beyond `most` bytes. A sender that cannot use that part would otherwise be slow to react once
+    /// its link narrows.
+    pub fn limit(&mut self, least: usize, most: usize) {
+        self.extra = self.extra.min(most.saturating_sub(least));
+    }
+
     /// Records how long it took until `bytes` were confirmed. The allowance changes by half in each round trip.
     pub fn note(&mut self, bytes: usize, took: Duration, timeout: Duration) {
         let fastest = *self.fastest.insert(self.fastest.unwrap_or(took).min(took));

@@ -66,6 +66,11 @@ impl Page {
 }
 
 impl Listing {
+    /// Returns the approximate size on the wire.
+    pub fn bytes(&self) -> usize {
+        self.entries.iter().map(|(key, digest)| key.len() + size_of_val(digest)).sum()
+    }
+
     /// Returns the last listed key, or `None` if the listing is complete.
     pub(super) fn through(&self) -> Option<&Bytes> {
         if self.end { None } else { self.entries.last().map(|(key, _)| key) }

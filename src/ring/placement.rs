@@ -220,6 +220,12 @@ impl Placement {
         slots.any(|slot| self.0.owners.iter().any(|owners| is_short(owners.replicas(slot))))
     }
 
+    /// Returns whether `node` holds a slot under the oldest layout in force for which no replica `is_at_hand`.
+    pub fn lacks_standby(&self, node: NodeId, is_at_hand: impl Fn(NodeId) -> bool) -> bool {
+        let mut sets = self.runs().map(|run| self.0.owners[0].replicas(Slot(run.start)));
+        sets.any(|set| set.contains(&node) && !set.iter().any(|&replica| is_at_hand(replica)))
+    }
+
     /// Returns whether the layout `theirs` belongs to a different cluster with the same name.
     pub fn is_of_other_cluster(&self, theirs: LayoutId) -> bool {
         theirs.version > 0 && theirs.founding != self.id().founding

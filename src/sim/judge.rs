@@ -91,7 +91,7 @@ use crate::sim::judge::decisions::Decisions;
 use crate::sim::judge::endurance::Endurance;
 use crate::sim::judge::footprint::Footprint;
 use crate::sim::judge::forwards::Forwards;
-use crate::sim::judge::ghost::{Ghost, Harm};
+use crate::sim::judge::ghost::{Ghost, Harm, Losses};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::majority::Majority;
@@ -207,7 +207,12 @@ impl Judge {
         let is_replaced = matches!(action, Action::Replace { .. });
         let is_damage = matches!(action, Action::Disk { .. } | Action::Damage { .. });
         let Destruction { host, disk, forgets, .. } = destruction;
-        let lost = self.ghost.lost(world, Some((*host, disk)));
+        // A node may refuse to start from mixed files, and then gets an empty disk.
+        let empty = (disk.is_mixed && restores_next(world)).then(SimDisk::new);
+        let outcomes = || [disk].into_iter().chain(&empty);
+        let lost = outcomes()
+            .map(|disk| self.ghost.lost(world, Some((*host, disk))))
+            .fold(Losses::default(), Losses::and);
         let majority = majority::after(world, &self.ghost, *host, is_replaced);
         // A forced layout voids the guarantees of quorums, just as an unnoticed loss of data does.
         let is_forcible = majority == Majority::Forcible && world.scenario().forces_takeovers();
@@ -224,7 +229,7 @@ impl Judge {
             && (majority == Majority::Kept || is_forcible)
             // The loss of a single disk must be survivable, even that of a founder that has decided alone.
             && (is_damage || self.ghost.is_quiet() || !ghost::has_last_vote(world, *host))
-            && !ghost::loses_layout(world, *host, disk);
+            && !outcomes().any(|disk| ghost::loses_layout(world, *host, disk));
         if allowed {
             // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
             // earlier.
@@ -232,9 +237,10 @@ impl Judge {
                 |other: &usize| !lost.versions.is_empty() || (*forgets || is_replaced) && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.vote_ledger.excuse_keys(&lost.forgotten);
-            self.excuse_last_votes(world, *host, disk);
+            outcomes().for_each(|disk| self.excuse_last_votes(world, *host, disk));
             // A slot that moves before the node notices the loss may never receive the lost writes.
-            let is_curable = restores_next(world) && lost.versions.is_empty() && !is_moving(world);
+            let is_curable =
+                restores_next(world) && !disk.is_mixed && lost.versions.is_empty() && !is_moving(world);
             self.ghost.note(harm, lost);
             if is_replaced {
                 self.ghost.note_replacement(*host);

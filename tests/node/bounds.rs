@@ -5,12 +5,13 @@ use std::assert_matches;
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::{SIBLINGS_BYTES_MAX, SIBLINGS_MAX, VALUE_MAX};
-use kvsim::base::time::Duration;
-use kvsim::causal::types::edit::Update;
+use kvsim::base::time::{Duration, WallTime};
+use kvsim::causal::types::edit::{Edit, Update};
 use kvsim::node::fact::Fact;
-use kvsim::node::request::{Outcome, Rejection};
+use kvsim::node::request::{Command, Outcome, Rejection, Request};
+use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, edit, put_with};
+use crate::table::{Table, at, edit, get, put_with};
 
 /// Writes a value that replaces nothing and so becomes a sibling.
 fn add(table: &mut Table, value: &str) -> Outcome {
@@ -67,6 +68,55 @@ fn a_node_with_a_lower_limit_still_stores_larger_values_and_can_shrink_them() {
         assert_matches!(outcome, Some(Outcome::Written { result: 1, .. }));
     }
     assert_matches!(table.request(2, more), Some(Outcome::Written { .. }));
+}
+
+#[test]
+fn a_node_with_a_lower_limit_coordinates_what_the_clients_node_has_accepted() {
+    let mut table = Table::with(3, |config| {
+        config.value_max = if config.node.expect("test nodes have IDs").0 == 1 { 100 } else { 10 };
+    });
+    for number in 0..20 {
+        let outcome = table.put(1, &format!("strong:{number}"), &"v".repeat(100));
+        assert_matches!(outcome, Some(Outcome::Written { .. }), "{number}");
+    }
+    assert_eq!(
+        table.put(2, "key", &"v".repeat(11)),
+        Some(Outcome::Rejected(Rejection::ValueLength { max: 10 }))
+    );
+}
+
+#[test]
+fn a_key_that_a_merge_has_given_too_many_siblings_accepts_an_expiry_time() {
+    let mut table = Table::new(3);
+    table.partition(&[3]);
+    for node in [1, 3] {
+        for number in 0..SIBLINGS_MAX {
+            table.request(node, at(put_with("key", &number.to_string(), Some(Bytes::default())), Level::One));
+        }
+    }
+    table.heal();
+    table.advance(Duration::from_secs(30));
+    assert_eq!(table.get(1, "key").0.len(), 2 * SIBLINGS_MAX);
+    let outcome = table.request(1, edit("key", None, Update::Expire(Some(WallTime(u64::MAX / 2)))));
+    assert_matches!(outcome, Some(Outcome::Written { .. }));
+    assert_matches!(add(&mut table, "one more"), Outcome::Rejected(Rejection::Siblings { .. }));
+}
+
+#[test]
+fn the_records_of_a_full_hash_of_counters_leave_room_for_other_types() {
+    let mut table = Table::with(1, |config| config.value_max = VALUE_MAX as u32);
+    let counts = |batch: usize| {
+        let field = |number| Some(format!("{batch}:{number:0>1000}").as_str().into());
+        let edits = (0..50).map(|number| Edit { field: field(number), update: Update::Count(1) }).collect();
+        Request { command: Command::Edit { edits }, ..get("key") }
+    };
+    let is_written = |outcome| matches!(outcome, Some(Outcome::Written { .. }));
+    assert!((0..).take_while(|&batch| is_written(table.request(1, counts(batch)))).count() > 30);
+    assert!(is_written(table.put(1, "key", "small")));
+    assert!(table.peek(1, "key").value_bytes() > SIBLINGS_BYTES_MAX);
+    assert!(is_written(table.put(1, "key", &"v".repeat(VALUE_MAX))));
+    assert!(is_written(table.request(1, put_with("key", &"v".repeat(VALUE_MAX), Some(Bytes::default())))));
+    assert_matches!(add(&mut table, "v"), Outcome::Rejected(Rejection::Large { .. }));
 }
 
 /// A replica that was unreachable receives maximum-size values, either as hints or through repair.

@@ -2,13 +2,14 @@
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
-use kvsim::disk::{Disk, FileKind, read_all};
+use kvsim::disk::{Disk, FileKind, FileName, read_all};
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Request};
 use kvsim::sim::world::disk::SimDisk;
+use kvsim::storage::Engine;
 
 use crate::table::{Table, get};
 
@@ -115,6 +116,34 @@ fn a_peer_that_has_closed_its_connection_receives_no_testimony_until_it_gossips(
     assert_eq!(told(&mut table), Some(false));
     table.heal();
     assert_eq!(told(&mut table), Some(true));
+}
+
+#[test]
+fn an_identity_file_from_an_earlier_run_is_noticed_without_a_peer() {
+    let (mut table, file) = (Table::new(3), FileName::new(FileKind::Identity, 0));
+    let old = read_all(table.disks.get_mut(&1).expect("a disk"), file, u64::MAX).expect("the file exists");
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(10));
+    let config = table.crash(1);
+    let disk = table.disks.get_mut(&1).expect("a disk");
+    disk.remove(file).and_then(|()| disk.append(file, &old)).expect("the disk works");
+    table.partition(&[1]);
+    table.boot(config).expect("the node starts");
+    assert!(!table.nodes[&1].look().is_complete());
+}
+
+#[test]
+fn a_node_does_not_vouch_for_a_store_that_has_never_been_used() {
+    let (mut table, mut unused) = (Table::new(3), SimDisk::new());
+    Engine::open(table.nodes[&1].look().config().storage.clone(), &mut unused).expect("the disk works");
+    for file in
+        [FileName::new(FileKind::Identity, 0), FileName::new(FileKind::Layout, 0), FileName::LAYOUT_MIRROR]
+    {
+        unused.append(file, b"placeholder").expect("the disk works");
+    }
+    table.partition(&[1]);
+    replace_store(&mut table, unused);
+    assert!(!table.nodes[&1].look().is_complete());
 }
 
 /// Gives node 1 the store of `disk`, but leaves it its identity and layouts.

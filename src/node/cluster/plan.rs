@@ -505,9 +505,19 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
     repairing.chain(placement.layout().lost().iter().copied()).collect()
 }
 
-/// Returns the orders that can be carried out now. A member that is down cannot leave if a slot would then lose a
-/// majority of its replicas, because the remaining replicas may lack acknowledged writes. `lost` lists the
-/// [`incomplete`] nodes.
+/// Returns whether giving up `node`, which is down, may lose acknowledged writes. `lost` lists it and the
+/// [`incomplete`] nodes. The writes are at risk if a slot loses a majority of its replicas, or if its other replicas
+/// are down too, because they may return with empty disks.
+pub fn needs_force(
+    node: NodeId,
+    lost: &[NodeId],
+    placement: &Placement,
+    usable: impl Fn(NodeId) -> bool,
+) -> bool {
+    placement.loses_majority(lost) || placement.lacks_standby(node, |it| usable(it) && !lost.contains(&it))
+}
+
+/// Returns the orders that can be carried out now. `lost` lists the [`incomplete`] nodes.
 fn ready(
     mut orders: SortedMap<NodeId, Order>,
     placement: &Placement,
@@ -520,7 +530,7 @@ fn ready(
             return !has_left || is_awaited(node, placement) && !usable(node);
         }
         lost.push(node);
-        let is_safe = !placement.loses_majority(&lost);
+        let is_safe = !needs_force(node, &lost, placement, &usable);
         if !is_safe {
             lost.pop();
         }
@@ -607,6 +617,11 @@ mod tests {
         assert!(!leaves(&placement(1, &[]), Order::Leave, &[3]), "the only replica must not leave");
         assert!(leaves(&placement(1, &[]), Order::ForceLeave, &[3]));
         assert!(!leaves(&placement(3, &[2]), Order::Leave, &[3]), "two of three replicas must not be lost");
+        assert!(leaves(&placement(2, &[]), Order::Leave, &[3]));
+        assert!(
+            !leaves(&placement(2, &[]), Order::Leave, &[2, 3]),
+            "the other replica may have lost its disk"
+        );
     }
 
     #[test]

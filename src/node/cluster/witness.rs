@@ -88,11 +88,14 @@ pub fn stored_mark(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Opti
     keyspace::decode_value::<(NodeId, Mark)>(&bytes).ok().map(|(_, mark)| mark)
 }
 
-/// Returns whether a store was last used with another disk's identity, although `identity` vouches for it. Someone has
-/// then combined the files of two directories.
+/// Returns whether a store was never used, or last used with another disk's identity, although `identity` vouches for
+/// it; or whether it has already seen the generation that is now beginning. Someone has then mixed files.
 pub fn is_foreign(identity: &Identity, store: &mut Store, disk: &mut dyn Disk) -> bool {
-    let is_other = |runs: Runs| !runs.starts.is_empty() && runs.birth != identity.birth;
-    identity.loss().is_none() && store.note(keyspace::RUNS, disk).is_ok_and(is_other)
+    let Ok(runs) = store.note::<Runs>(keyspace::RUNS, disk) else { return false };
+    match runs.starts.last().filter(|_| runs.birth == identity.birth) {
+        Some(last) => last.generation.count >= identity.generation.count,
+        None => identity.loss().is_none(),
+    }
 }
 
 impl Witness {

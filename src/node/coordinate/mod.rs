@@ -114,7 +114,7 @@ impl Coordinator {
     ) -> Result<(), Rejection> {
         let consistency = request.options.resolve(&ctx.config.consistency);
         self.make_room(replica, ctx);
-        self.admit(&request, &consistency, ctx)?;
+        self.admit(&request, &way, &consistency, ctx)?;
         if way.hops == 0 {
             admit_from_client(&request, &consistency, ctx)?;
         }
@@ -196,13 +196,16 @@ impl Coordinator {
     fn admit(
         &self,
         request: &Request,
+        way: &Way,
         consistency: &Consistency,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         if Some(ctx.now.mono) < self.suspended_until {
             return Err(Rejection::Damaged);
         }
-        check_sizes(request, ctx.config.value_max)?;
+        // The client's node has applied its own limit, which may have been raised before this node's. This node's limit
+        // still bounds the key's total size and the result of an append.
+        check_sizes(request, if way.hops == 0 { ctx.config.value_max } else { VALUE_MAX as u32 })?;
         if consistency.timeout == Duration::ZERO || consistency.timeout > TIMEOUT_MAX {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });

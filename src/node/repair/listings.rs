@@ -33,6 +33,8 @@ const LARGE: usize = 8_192;
 const BYTES_PER_UNIT: usize = 512;
 /// A listed key lengthens the pause by this many units, because it has to cross the network.
 const UNITS_PER_KEY: usize = 16;
+/// Long keys count by their size instead: one unit for this many bytes.
+const LISTED_BYTES_PER_UNIT: usize = 4;
 const PAUSE_PER_UNIT: Duration = Duration::from_micros(8);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -75,12 +77,12 @@ impl LeafListings {
             None => SlotScan::new(first, spans.iter().map(|span| span.leaf)),
         };
         let (listings, scanned) = scan.list(spans, page_size(ctx), store, ctx.disk)?;
-        let keys: usize = listings.iter().map(|listing| listing.entries.len()).sum();
+        let units = |it: &Listing| (it.entries.len() * UNITS_PER_KEY).max(it.bytes() / LISTED_BYTES_PER_UNIT);
+        let listed: usize = listings.iter().map(units).sum();
         let cost = scanned.entries + scanned.bytes / BYTES_PER_UNIT;
         if cost >= LARGE || self.paused.contains_key(&first.slot) {
             let until = self.paused.entry(first.slot).or_insert(ctx.now.mono);
-            *until = ctx.now.mono.max(*until)
-                + PAUSE_PER_UNIT.saturating_mul((cost + keys * UNITS_PER_KEY) as u64);
+            *until = ctx.now.mono.max(*until) + PAUSE_PER_UNIT.saturating_mul((cost + listed) as u64);
         }
         self.scans.truncate(SCANS_MAX - 1);
         self.scans.push_front((peer, scan));

@@ -60,7 +60,12 @@ impl MerkleRepair {
         let listings = self.read(to, &spans, replica, ctx);
         for (span, listing) in spans.into_iter().zip(listings) {
             ctx.fact(Fact::ExchangeDiffered);
-            ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));
+            let (is_long, bytes) = (span.after.is_some() || !listing.end, listing.bytes());
+            let page = Exchange::Keys(Page { span, listing });
+            match is_long {
+                true => self.deliveries.follow(to, page, bytes, replica, ctx),
+                false => ctx.send(to, Message::exchange(page)),
+            }
         }
     }
 
@@ -80,7 +85,12 @@ impl MerkleRepair {
         let difference = compare::compare(page, mine);
         let repairs = difference.repairs();
         self.deliveries.add(with, difference.send, replica, ctx);
-        difference.messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
+        for message in difference.messages {
+            match message {
+                Exchange::More(_) => self.deliveries.follow(with, message, 0, replica, ctx),
+                _ => ctx.send(with, Message::exchange(message)),
+            }
+        }
         (repairs, is_last)
     }
 

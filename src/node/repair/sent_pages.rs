@@ -89,6 +89,7 @@ impl PageRecipient {
     fn confirm(&mut self, ctx: &mut Context) {
         if let Some((_, at, bytes)) = self.ping.take() {
             self.allowance.note(bytes, ctx.now.mono.since(at), ctx.config.consistency.timeout);
+            self.allowance.limit(ctx.config.limits.in_flight_bytes, ctx.config.limits.refetch_bytes);
             throttle::note_page(ctx.now.mono.since(at), ctx);
         }
     }
@@ -111,5 +112,18 @@ mod tests {
             pages.on_pong(peer, OpId(1), ctx);
             assert!(pages.room(peer, &everything(), ctx) > Some(first));
         });
+    }
+
+    #[test]
+    fn one_late_page_shrinks_the_next_however_many_were_prompt() {
+        let (mut bench, mut recipient) = (Bench::new(3), PageRecipient::default());
+        let (least, full) =
+            (bench.shared.config.limits.in_flight_bytes, bench.shared.config.limits.refetch_bytes);
+        for delay in [[Duration::ZERO; 100].as_slice(), &[Duration::from_secs(1)]].concat() {
+            recipient.ping = Some((OpId(1), bench.now.mono, full));
+            bench.pass(delay);
+            bench.act(|_, ctx| recipient.confirm(ctx));
+        }
+        assert_eq!(recipient.allowance.bytes(least), full / 2);
     }
 }

@@ -71,6 +71,20 @@ struct Note {
     received: SlotSet,
 }
 
+/// Returns whether a store has received slots under a later layout than `layout`.
+pub fn has_outlived(layout: LayoutId, store: &mut Store, disk: &mut dyn Disk) -> bool {
+    let sent = load_note(store, disk).map(|note| note.layout);
+    is_any_later([sent, store.note(keyspace::WHOLE, disk).ok()], layout)
+}
+
+fn is_any_later(noted: [Option<LayoutId>; 2], layout: LayoutId) -> bool {
+    noted.into_iter().flatten().any(|it| it.founding == layout.founding && it.version > layout.version)
+}
+
+fn load_note(store: &mut Store, disk: &mut dyn Disk) -> Option<Note> {
+    keyspace::decode_value(&store.engine.get(keyspace::SENT, disk).ok()??).ok()
+}
+
 impl Completeness {
     /// Loads the record of the slots that the node received during a previous run. If this record is damaged, the node
     /// has to fetch those slots again.
@@ -80,11 +94,9 @@ impl Completeness {
         store: &mut Store,
         disk: &mut dyn Disk,
     ) -> Completeness {
-        let note = store.engine.get(keyspace::SENT, disk).unwrap_or(None);
-        let note = note.and_then(|bytes| keyspace::decode_value::<Note>(&bytes).ok());
         // A note precedes its loss, so a crash can leave the note about a loss that the identity file never recorded.
         let is_recent = |note: &Note| note.loss.map(Loss::rank) >= identity.loss().map(Loss::rank);
-        let note = note.filter(is_recent);
+        let note = load_note(store, disk).filter(is_recent);
         let is_current = |note: &Note| note.loss == identity.loss() && note.layout == layout;
         Completeness {
             noted: note.as_ref().map(|note| note.layout),
@@ -102,6 +114,11 @@ impl Completeness {
     /// Returns the newest layout for which this node has received all its slots, unless the record is unreadable.
     pub fn whole(&self) -> Option<LayoutId> {
         self.whole
+    }
+
+    /// Like [`has_outlived`], for a node that has had no layout since it started.
+    pub fn has_outlived(&self, layout: LayoutId) -> bool {
+        is_any_later([self.noted, self.whole], layout)
     }
 
     /// Erases the record of the last transfer, because its cluster is being dissolved. If this node later lost its

@@ -60,6 +60,9 @@ pub const FENCE: &[u8] = &[NOTE, b'f', b'e', b'n', b'c', b'e'];
 /// The engine key of the note listing this node's latest [generations](crate::node::cluster::witness).
 pub const RUNS: &[u8] = &[NOTE, b'r', b'u', b'n', b's'];
 
+/// The engine key of the note holding the latest series that this node has begun for a sweep.
+pub const SERIES: &[u8] = &[NOTE, b's', b'e', b'r', b'i', b'e', b's'];
+
 /// The engine key of the note recording that the indexes have to be [rebuilt](crate::node::repair::reindex).
 pub const REINDEX: &[u8] = &[NOTE, b'i', b'n', b'd', b'e', b'x'];
 

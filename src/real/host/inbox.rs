@@ -59,6 +59,7 @@ const _: () = {
     assert!(crate::real::redis::resp::REQUEST_MAX < BYTES_MIN);
     // A smaller inbox would drop part of a single batch of repairs.
     assert!(crate::base::limits::BATCH_BYTES <= BYTES_MIN / REPAIR_SHARE);
+    assert!(2 * crate::node::repair::deliveries::REPAIRS_IN_FLIGHT < REPAIR_EVENTS_MAX);
 };
 
 /// The maximum total sizes of the queued frames and of the queued client requests, in bytes.

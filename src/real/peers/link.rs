@@ -42,6 +42,8 @@ use crate::real::tls::transport::Transport;
 /// The size limit for one peer's queue, as a multiple of the maximum frame length. Once the limit is reached, further
 /// frames are dropped.
 const QUEUED_MAX: usize = 4;
+/// The number of bytes that a connection must accept within [`SILENCE`]. A whole batch may take much longer.
+const WRITE_MAX: usize = 256 << 10;
 /// The timeout for a connection attempt and for the greeting that follows it.
 const CONNECT: Duration = Duration::from_secs(2);
 const NO_GREETING: &str = "the port is open but does not answer: check that it is a `peer` port, not a client port, \
@@ -407,9 +409,11 @@ async fn carry(stream: &mut Transport, mut keys: Keys, mut frames: Vec<u8>, queu
     let (mut read, mut write) = tokio::io::split(stream);
     let mut closed = [0u8; 1];
     loop {
-        tokio::select! {
-            written = tokio::time::timeout(SILENCE, keys.send(&mut write, &frames)) => written??,
-            read = read.read(&mut closed) => return read.and(Err(io::ErrorKind::ConnectionReset.into())),
+        for part in frames.chunks(WRITE_MAX) {
+            tokio::select! {
+                written = tokio::time::timeout(SILENCE, keys.send(&mut write, part)) => written??,
+                read = read.read(&mut closed) => return read.and(Err(io::ErrorKind::ConnectionReset.into())),
+            }
         }
         frames = tokio::select! {
             frames = queue.take(frames) => frames,

@@ -10,9 +10,11 @@ use std::vec::Vec;
 
 use crate::base::checksum::mix;
 use crate::base::time::{Duration, Instant};
+use crate::member::gossip::Join;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::activity::Activity;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::status;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::event::Event;
@@ -30,7 +32,14 @@ const NODES_MAX: usize = 32;
 /// Returns `None` if the check does not apply.
 pub fn check(recovered: &mut Simulation) -> Option<Check> {
     let applies = recovered.world.hosts().len() <= NODES_MAX && !recovered.world.has_casualties();
-    applies.then(|| recovered.with_copy(examine))
+    (applies && !awaits_commit(&recovered.world)).then(|| recovered.with_copy(examine))
+}
+
+/// Returns whether a member has no vote until the operator has committed its new disk. Expired strong keys may then
+/// keep the nodes busy.
+fn awaits_commit(world: &World) -> bool {
+    let manual = world.hosts().iter().filter(|host| host.config().join == Join::Manual);
+    manual.filter_map(|host| host.node.as_ref()).any(Inspect::has_unlisted_disk)
 }
 
 fn examine(simulation: &mut Simulation) -> Check {

@@ -63,6 +63,14 @@ pub struct Losses {
     pub forgotten: Vec<Bytes>,
 }
 
+impl Losses {
+    pub fn and(mut self, other: Losses) -> Losses {
+        self.versions.extend(other.versions);
+        self.forgotten.extend(other.forgotten);
+        self
+    }
+}
+
 /// The moment at which a node stopped using an old copy of its disk.
 #[derive(Clone, Debug, Hash)]
 struct Noticed {

@@ -8,7 +8,7 @@ use crate::base::id::NodeId;
 use crate::member::gossip::Join;
 use crate::ring::history::{LIVE_MAX, ORDINARY_MAX};
 use crate::ring::layout::Layout;
-use crate::sim::judge::ghost::Ghost;
+use crate::sim::judge::ghost::{self, Ghost};
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
 
@@ -23,7 +23,8 @@ pub enum Majority {
 /// Returns the worst that can happen to the majority if a fault damages the disk in host `harmed`. `is_replaced` is
 /// true if the host's node also loses its identity. The result allows for any departure or abort that may follow.
 pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> Majority {
-    let Some(placement) = &world.hosts()[harmed].placement else {
+    let newest = || ghost::newest_placement(world).filter(|_| !is_replaced);
+    let Some(placement) = world.hosts()[harmed].placement.as_ref().or_else(newest) else {
         return if is_replaced { Majority::Lost } else { Majority::Kept };
     };
     let layouts = placement.history().layouts();
@@ -32,7 +33,8 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
         return Majority::Kept;
     }
     // The members may be about to admit a node that is not yet listed, whatever that does to their majority.
-    if is_replaced && !listed().any(|node| host_of(node) == Some(harmed)) {
+    let is_newcomer = !listed().any(|node| host_of(node) == Some(harmed));
+    if is_replaced && is_newcomer {
         return Majority::Lost;
     }
     // Each takeover needs room for one more layout, and so does a change that the members may be deciding on right now.
@@ -52,7 +54,13 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
     };
     match layouts.iter().take(1).flat_map(Layout::nodes).filter(votes).count() {
         0 => Majority::Lost,
-        voters if layouts.iter().all(|layout| 2 * voters > layout.members().len()) => Majority::Kept,
+        voters
+            if layouts
+                .iter()
+                .all(|layout| 2 * voters > layout.members().len() + usize::from(is_newcomer)) =>
+        {
+            Majority::Kept
+        }
         _ => Majority::Forcible,
     }
 }

@@ -173,7 +173,7 @@ fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) 
         FaultKind::LostWrite => damage(Damage::LostWrite { sectors: number(1, 4) as u32 }),
         FaultKind::Misdirect => damage(Damage::Misdirect),
         FaultKind::Wipe => Some(Action::Wipe { node }),
-        FaultKind::Restore => Some(Action::Restore { node, age: span(number(1_000, 15_000)) }),
+        FaultKind::Restore => Some(Action::Restore { node, age: span(number(1_000, 15_000)), mixture: None }),
         FaultKind::Swap if nodes < 2 => None,
         FaultKind::Swap => {
             let one = number(0, nodes as u64 - 1) as usize;

@@ -8,7 +8,8 @@ use std::vec::Vec;
 use std::{format, vec};
 
 use self::typed::{
-    Asked, Clock, Commit, Configure, Fault as Typed, Files, Lose, On, Partition, Rolling, Which,
+    Asked, Clock, Commit, Configure, Fault as Typed, Files, Lose, On, Part, Partition, Restore, Rolling,
+    Which,
 };
 use super::checked::{Checked, before_end, between, refuse, value, within};
 use super::place::Spanned;
@@ -22,6 +23,7 @@ use crate::node::config::Config;
 use crate::sim::scenario::adversary::AdversaryPlan;
 use crate::sim::scenario::rates::Rate;
 use crate::sim::world::clock::{self, ClockFault};
+use crate::sim::world::disk::mixture::{self, Mixture};
 use crate::sim::world::disk::{self, Damage, DiskFault, Unsynced};
 use crate::sim::world::fault::{Action, Aim, Fault, FaultKind, Moment};
 use crate::sim::world::impair::Impairment;
@@ -193,6 +195,18 @@ impl Stage<'_> {
         }
     }
 
+    fn mixture(&self, it: &Restore) -> Checked<Option<Mixture>> {
+        let parts = |parts: &[Part]| parts.iter().copied().map(part).collect::<Vec<_>>();
+        let only = it.only.as_deref().map_or(mixture::Part::ALL.into(), parts);
+        if let Some(from) = it.from.as_ref().filter(|_| only.contains(&mixture::Part::Identity)) {
+            let message = "another node's identity cannot be restored".into();
+            return refuse(from.span(), message, "`only` without \"identity\", or a `swap` fault");
+        }
+        let from = it.from.as_ref().map(|from| self.node(from)).transpose()?;
+        let is_mixed = it.only.is_some() || !it.without.is_empty() || it.overlay;
+        Ok(is_mixed.then(|| Mixture { only, without: parts(&it.without), overlay: it.overlay, from }))
+    }
+
     fn of_disk(&self, fault: Typed) -> Checked<Fault> {
         let count = |name: &str, number: &Option<Spanned<u32>>| within(name, number, 1, 1, COUNT_MAX);
         let (at, lasts, action) = match fault {
@@ -235,7 +249,8 @@ impl Stage<'_> {
                         format!("more than 0s and at most {} (the time of the fault)", value(&it.at));
                     return refuse(it.age.span(), format!("a copy cannot be {age} old"), allowed);
                 }
-                (it.at, it.lasts, Action::Restore { node: self.node(&it.node)?, age })
+                let mixture = self.mixture(&it)?;
+                (it.at, it.lasts, Action::Restore { node: self.node(&it.node)?, age, mixture })
             }
             _ => unreachable!("not a disk fault"),
         };
@@ -599,6 +614,16 @@ fn asked(on: Asked) -> disk::Asked {
         Asked::Read => disk::Asked::Read,
         Asked::Write => disk::Asked::Write,
         Asked::Sync => disk::Asked::Sync,
+    }
+}
+
+fn part(part: Part) -> mixture::Part {
+    match part {
+        Part::Identity => mixture::Part::Identity,
+        Part::Layouts => mixture::Part::Layouts,
+        Part::Manifest => mixture::Part::Manifest,
+        Part::Logs => mixture::Part::Logs,
+        Part::Tables => mixture::Part::Tables,
     }
 }
 

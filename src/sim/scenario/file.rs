@@ -38,6 +38,7 @@ pub(super) enum Family {
     Drill,
     Trial,
     Casualty,
+    Mixup,
     All,
 }
 

@@ -24,6 +24,7 @@ mod drill;
 mod faults;
 mod lifecycle;
 mod members;
+mod mixups;
 mod routine;
 mod selective;
 mod siege;
@@ -52,6 +53,8 @@ const DRILL: &str = "drill";
 const TRIAL: &str = "trial";
 /// The value of `draw` that selects worlds of any kind that end with a [casualty].
 const CASUALTY: &str = "casualty";
+/// The value of `draw` that selects ordinary worlds and lifecycles with [mix-ups](mixups).
+const MIXUP: &str = "mixup";
 
 /// The value of `draw` that lets the seed choose among all kinds of world.
 const ALL: &str = "all";
@@ -66,6 +69,7 @@ pub fn is_drawn(text: &str) -> bool {
         DRILL.into(),
         TRIAL.into(),
         CASUALTY.into(),
+        MIXUP.into(),
         ALL.into(),
     ];
     text.parse::<Table>().is_ok_and(|table| table.get("draw").is_some_and(|kind| kinds.contains(kind)))
@@ -81,12 +85,23 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
             && is_free(&draft)
             && draws::percent(&mut draft.stream("draw", CASUALTY, 0), 6);
     let is_open = kind == Some(ALL.into()) && is_free(&draft);
-    let kind = if has_casualty || kind == Some(ALL.into()) { choose_kind(&draft) } else { kind };
+    let mixups = &mut draft.stream("draw", MIXUP, 0);
+    let has_mixups = kind == Some(MIXUP.into()) || is_open && draws::percent(mixups, 10);
+    let kind = match kind {
+        Some(kind) if kind == MIXUP.into() => draws::percent(mixups, 50).then(|| LIFECYCLE.into()),
+        kind if has_casualty || kind == Some(ALL.into()) => choose_kind(&draft),
+        kind => kind,
+    };
+    // The other kinds of world expect service throughout, or tune their faults to each other.
+    let has_mixups = has_mixups && (kind.is_none() || kind == Some(LIFECYCLE.into()));
     // Sieges and trials expect service at a moderate load, and lifecycles leave their keys alone.
     let admits_crowd = is_open && (kind.is_none() || kind == Some(DRILL.into()));
     let mut draft = draw_kind(draft, kind, has_casualty)?;
     if admits_crowd {
         crowd::draw(&mut draft);
+    }
+    if has_mixups {
+        mixups::draw(&mut draft);
     }
     if has_casualty {
         casualty::draw(&mut draft);

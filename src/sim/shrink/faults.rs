@@ -11,6 +11,7 @@ use crate::base::time::{Duration, Instant};
 use crate::file::table_of;
 use crate::sim::scenario::swarm::draws::{between, number, span};
 use crate::sim::world::clock::{ClockFault, Which};
+use crate::sim::world::disk::mixture::{Mixture, Part};
 use crate::sim::world::disk::{Asked, Damage, DiskFault, Unsynced};
 use crate::sim::world::fault::{Action, Fault, Moment};
 use crate::sim::world::impair::Impairment;
@@ -94,7 +95,7 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
         Action::Swap { nodes: (one, other) } => {
             [("nodes", Value::Array([name(*one), name(*other)].into()))].into()
         }
-        Action::Restore { node, age } => [on(node), ("age", span((*age).min(Duration(at.0))))].into(),
+        Action::Restore { node, age, mixture } => restore(on(node), (*age).min(Duration(at.0)), mixture),
         Action::Restart { node }
         | Action::Wipe { node }
         | Action::Stop { node }
@@ -120,6 +121,21 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
 
 fn name(node: usize) -> Value {
     Value::from(format!("n{}", node + 1))
+}
+
+fn restore(node: Entry, age: Duration, mixture: &Option<Mixture>) -> Vec<Entry> {
+    [[node, ("age", span(age))].into(), mixture.as_ref().map_or_default(mixed)].concat()
+}
+
+fn mixed(mixture: &Mixture) -> Vec<Entry> {
+    let parts = |parts: &[Part]| Value::Array(parts.iter().map(|part| part.name().into()).collect());
+    let entries = [
+        Some(("only", parts(&mixture.only))),
+        (!mixture.without.is_empty()).then(|| ("without", parts(&mixture.without))),
+        mixture.overlay.then(|| ("overlay", true.into())),
+        mixture.from.map(|from| ("from", name(from))),
+    ];
+    entries.into_iter().flatten().collect()
 }
 
 fn edits(join: &[usize], leave: &[usize], n: Option<u8>) -> Vec<Entry> {
@@ -225,6 +241,17 @@ mod tests {
             let written = entry(&scenario.faults[0], scenario.faults[0].at, scenario.duration, 4);
             assert_eq!(written, Some(Value::Table(line.parse().expect("a table"))));
         }
+    }
+
+    #[test]
+    fn a_restore_that_mixes_files_survives_a_round_trip() {
+        let line = "restore = { at = '5s', for = '1s', node = 'n1', age = '2s', only = ['logs', 'tables'], \
+                    without = ['layouts'], overlay = true, from = 'n2' }";
+        let text = format!("[cluster]\nnodes = 4\n[run]\nduration = '9s'\n[[fault]]\n{line}");
+        let scenario = Scenario::read(&text, "mixed").expect("a scenario");
+        let written = entry(&scenario.faults[0], scenario.faults[0].at, scenario.duration, 4);
+        assert_eq!(written, Some(Value::Table(line.parse().expect("a table"))));
+        assert!(Scenario::read(&text.replace("'logs'", "'identity'"), "mixed").is_err());
     }
 
     /// Generates faults of every kind for many seeds, writes them out as a scenario file, and parses them back.

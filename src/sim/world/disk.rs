@@ -9,6 +9,7 @@ pub mod durable;
 mod faulty;
 mod inject;
 mod inode;
+pub mod mixture;
 mod page_cache;
 
 use std::vec::Vec;
@@ -104,6 +105,8 @@ pub struct SimDisk {
     faulty: Faulty,
     /// Whether syncs are stalled. A node that asks does not start a blocking sync.
     pub hangs: bool,
+    /// Whether a restore has ever [mixed](mixture) this disk's files.
+    pub is_mixed: bool,
     /// The page cache if the disk is cold, or `None` if all data is in memory.
     pub cache: Option<PageCache>,
 }

@@ -17,6 +17,7 @@ pub use aim::Aim;
 pub use kind::FaultKind;
 
 use crate::sim::world::clock::{ClockFault, Which};
+use crate::sim::world::disk::mixture::Mixture;
 use crate::sim::world::disk::{Damage, DiskFault, Files, Unsynced};
 use crate::sim::world::impair::Impairment;
 use crate::sim::world::link_sets::{links_between, sides};
@@ -78,8 +79,8 @@ pub enum Action {
     Swap { nodes: (usize, usize) },
     /// A node crashes and restarts with an empty disk.
     Wipe { node: usize },
-    /// A node crashes and restarts with a copy of its disk taken `age` earlier.
-    Restore { node: usize, age: Duration },
+    /// A node crashes and restarts with a copy of its disk taken `age` earlier, or with a mixture of files.
+    Restore { node: usize, age: Duration, mixture: Option<Mixture> },
     /// A node shuts down cleanly, as in the real runtime, and its process exits.
     Stop { node: usize },
     /// An operator removes a node from the cluster. The node's process keeps running.
@@ -210,6 +211,7 @@ impl Action {
             }
             (Action::Partition { sides: ends, .. } | Action::Link { ends, .. }, _) => ends.clone(),
             (Action::Replicas { n }, _) => format!("N={n}"),
+            (Action::Restore { node, mixture: Some(_), .. }, _) => format!("n{} (some files)", node + 1),
             (Action::Configure { node, zone, capacity }, _) => {
                 let zone = zone.as_ref().map_or_default(|zone| format!(" zone={zone}"));
                 let capacity = capacity.map_or_default(|capacity| format!(" capacity={capacity}"));

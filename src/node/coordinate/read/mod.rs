@@ -289,7 +289,7 @@ impl Reads {
                     ctx.resend(node, Message::Fetch { op, key: read.key.clone(), digest });
                 }
                 match ctx.note_absent(node, read.asked) {
-                    Absence::Silent { since } if read.gives_up(node, since, ctx.now.mono) => {
+                    Absence::Silent { since } if read.gives_up(node, since, ctx) => {
                         read.tally.failed(node);
                     }
                     Absence::Silent { .. } => read.tally.silent(node),

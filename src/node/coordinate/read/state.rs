@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Zone};
-use crate::base::limits::{Mask, PerReplica};
+use crate::base::limits::{Mask, PerReplica, SIBLINGS_MERGED_BYTES_MAX};
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
@@ -88,8 +88,10 @@ impl Read {
     }
 
     /// Returns whether the read should give up on `replica`, which went silent at `since`.
-    pub fn gives_up(&self, replica: NodeId, since: Instant, now: Instant) -> bool {
-        let is_long = now.since(since).saturating_mul(PARTS_OF_TIMEOUT) >= self.consistency.timeout;
+    pub fn gives_up(&self, replica: NodeId, since: Instant, ctx: &Context) -> bool {
+        let (timeout, now) = (self.consistency.timeout, ctx.now.mono);
+        let is_long = now.since(since).saturating_mul(PARTS_OF_TIMEOUT) >= timeout
+            && !ctx.responses.is_supplying(replica, timeout, now);
         self.consistency.sloppy && is_long && self.tally.is_silent(replica)
     }
 
@@ -215,7 +217,7 @@ impl Read {
             }
             // The merged result exceeds the per-key limits (although no single reply does), so no replica can store it.
             // The client receives the result anyway, because it cannot reconcile the siblings without reading them.
-            Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
+            Some(goal) if !goal.siblings.is_valid() => Some(self.found_unstorable(goal, ctx)),
             Some(goal) if self.is_enough_for_expiry(goal, ctx) => Some(self.found(goal, ctx)),
             // A read of an expired key does not need all of its replicas to store the result.
             Some(_) => (self.tally.depends_on_full() && !self.asker.is(ctx.me())).then(|| self.failed()),
@@ -233,6 +235,15 @@ impl Read {
         let holders = || self.tally.replicas().count(|node| goal.holders.contains(&node));
         self.asker.is(ctx.me())
             && (holders() >= goal.merged.div_ceil(2).max(1) || goal.siblings.is_live(ctx.now.wall))
+    }
+
+    /// Such a result may not fit into a frame, so it cannot always go to another node.
+    fn found_unstorable(&self, goal: &Goal, ctx: &Context) -> Outcome {
+        if matches!(self.asker, Asker::Peer { .. }) && goal.siblings.value_bytes() > SIBLINGS_MERGED_BYTES_MAX
+        {
+            return Outcome::Rejected(Rejection::Large { max: SIBLINGS_MERGED_BYTES_MAX as u32 });
+        }
+        self.found(goal, ctx)
     }
 
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {

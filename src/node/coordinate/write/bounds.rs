@@ -1,7 +1,8 @@
 //! The limits on what a write may leave under its key.
 
 use crate::base::limits::{
-    ACTORS_MERGED_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max,
+    ACTORS_MERGED_MAX, SIBLINGS_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, SIBLINGS_MERGED_MAX,
+    siblings_bytes_max,
 };
 use crate::base::sorted::SortedSet;
 use crate::causal::siblings::Siblings;
@@ -12,23 +13,36 @@ use crate::node::request::{Command, Rejection};
 /// A key may exceed its size limit by this factor, because each of three replicas may have written the same data.
 const COPIES: usize = 3;
 
-/// Returns the size that `command` may leave behind even if it exceeds the limit. A key that has `held` bytes may be
-/// over the limit already, because another node has a higher limit or because replicas have merged their data.
-pub fn tolerated_bytes(command: &Command, held: usize, ctx: &Context) -> usize {
-    // Like a delete, a removal or a new expiry time may make the key grow.
-    if command.adds_no_data() {
-        return SIBLINGS_MERGED_BYTES_MAX;
-    }
-    if matches!(command, Command::Delete { .. }) {
-        return held;
-    }
-    // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
-    held.min(COPIES * siblings_bytes_max(ctx.config.value_max as usize)).min(SIBLINGS_BYTES_MAX)
+/// What a write may leave behind even if that exceeds the limits. A key may be over them already, because another node
+/// has a higher limit or because replicas have merged their data.
+#[derive(Clone, Copy, Debug)]
+pub struct Tolerance {
+    bytes: usize,
+    siblings: usize,
 }
 
-/// Rejects a result that mixes types, or exceeds both the per-key limits and the `tolerated` size. A delete may make
-/// the key grow, because the record of a deleted counter is larger than the counter was.
-pub fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Result<(), Rejection> {
+impl Tolerance {
+    pub fn of_bytes(bytes: usize) -> Tolerance {
+        Tolerance { bytes, siblings: SIBLINGS_MAX }
+    }
+
+    /// Returns the tolerance for applying `command` to a key that has `held` bytes.
+    pub fn of(command: &Command, held: usize, ctx: &Context) -> Tolerance {
+        // Like a delete, a removal or a new expiry time may make the key grow.
+        if command.adds_no_data() {
+            return Tolerance { bytes: SIBLINGS_MERGED_BYTES_MAX, siblings: SIBLINGS_MERGED_MAX };
+        }
+        if matches!(command, Command::Delete { .. }) {
+            return Tolerance::of_bytes(held);
+        }
+        // Concurrent writes add up in a merge even if none of them enlarges the key, so the excess needs a cap.
+        let most = COPIES * siblings_bytes_max(ctx.config.value_max as usize);
+        Tolerance::of_bytes(held.min(most).min(SIBLINGS_BYTES_MAX))
+    }
+}
+
+/// Rejects a result that mixes types, or exceeds both the per-key limits and what is `tolerated`.
+pub fn check_bounds(siblings: &Siblings, tolerated: Tolerance, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
         // all parts of the key.
@@ -37,18 +51,11 @@ pub fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Res
             return Err(Rejection::Type { holds: *holds.last().expect("there are several types") });
         }
     }
-    if siblings.versions().len() > SIBLINGS_MAX {
+    if siblings.versions().len() > tolerated.siblings {
         return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
     }
     let max = siblings_bytes_max(ctx.config.value_max as usize);
-    let allowed = || match siblings.is_deleted() {
-        true => SIBLINGS_MERGED_BYTES_MAX,
-        false => (max + bookkeeping(siblings.parts()).min((COPIES - 1) * max))
-            .min(SIBLINGS_BYTES_MAX)
-            .max(tolerated),
-    };
-    let bytes = siblings.value_bytes();
-    if bytes > max && bytes > allowed() {
+    if siblings.value_bytes() > max.max(tolerated.bytes) && !fits(siblings, max) {
         return Err(Rejection::Large { max: max as u32 });
     }
     if siblings.clock().is_valid() {
@@ -56,6 +63,17 @@ pub fn check_bounds(siblings: &Siblings, tolerated: usize, ctx: &Context) -> Res
     } else {
         Err(Rejection::Actors { max: ACTORS_MERGED_MAX as u32 })
     }
+}
+
+/// Returns whether a key is within the size limit `max`. The record of a deleted counter is larger than the counter was
+/// and stays until a sweep. Only counters lead to further records, so a key without any need not count its records.
+fn fits(siblings: &Siblings, max: usize) -> bool {
+    let (bytes, parts) = (siblings.value_bytes(), siblings.parts());
+    let has_counters = parts.iter().any(|part| matches!(part.content, PartContent::Counted(_)));
+    let records = parts.iter().filter(|part| !has_counters && part.is_record());
+    let free: usize = records.map(TypedPart::weight).sum();
+    let room = max + (bookkeeping(parts) - free).min((COPIES - 1) * max);
+    bytes - free <= room.min(SIBLINGS_BYTES_MAX) && bytes <= SIBLINGS_MERGED_BYTES_MAX
 }
 
 /// Returns the weight of the parts that have room of their own: records, and an element's parts beyond its first.
@@ -83,7 +101,7 @@ mod tests {
         let edit = |update| Command::Edit { edits: [Edit { field: Some("field".into()), update }].into() };
         Bench::new(3).act(|_, ctx| {
             let max = siblings_bytes_max(ctx.config.value_max as usize);
-            let tolerated = |update, held| tolerated_bytes(&edit(update), held, ctx);
+            let tolerated = |update, held| Tolerance::of(&edit(update), held, ctx).bytes;
             assert_eq!([max + 1, 4 * max].map(|held| tolerated(Update::Count(1), held)), [max + 1, 3 * max]);
             assert!(tolerated(Update::Clear, 4 * max) >= 4 * max);
         });

@@ -16,7 +16,7 @@ use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
-use crate::node::coordinate::write::bounds::{check_bounds, tolerated_bytes};
+use crate::node::coordinate::write::bounds::{Tolerance, check_bounds};
 use crate::node::coordinate::write::state::{Source, WriteOp};
 use crate::node::coordinate::write::{ask, rewrite};
 use crate::node::fact::Fact;
@@ -294,7 +294,7 @@ pub fn number_again(
     let before_clock = siblings.clock().clone();
     let write =
         Write { actor, above: replica.numbering.base_for(siblings.clock(), actor), stamp, id: first.id };
-    let held = siblings.value_bytes();
+    let held = Tolerance::of_bytes(siblings.value_bytes());
     siblings.clear_continued(write, beside);
     let (mut siblings, dot) = siblings.after_replacing(write, Some(&met), Replaced::Held, value);
     siblings.expire_at(dot, until);
@@ -381,7 +381,7 @@ fn number<V: Value>(
     };
     note_overwritten(&mut siblings, request, ctx);
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
-    check_bounds(&siblings, tolerated_bytes(&request.command, before.value_bytes(), ctx), ctx).inspect_err(
+    check_bounds(&siblings, Tolerance::of(&request.command, before.value_bytes(), ctx), ctx).inspect_err(
         |why| {
             ctx.out.facts.extend(match why {
                 Rejection::Actors { .. } => Some(Fact::ClockFull),

@@ -14,7 +14,7 @@ use crate::node::replica::store::Store;
 use crate::repair::merkle::{LEAVES, leaf_of};
 use crate::repair::page::{Listing, Span};
 use crate::ring::token::slot_of;
-use crate::storage::{OnDamage, ReadError, ScanSize};
+use crate::storage::{ReadError, ScanSize};
 
 /// A scan drops a leaf that has more than this many queued pages, because the peer is unlikely to request them.
 const PAGES_MAX: usize = 4;
@@ -110,8 +110,6 @@ impl SlotScan {
             self.leaves.entry(span.leaf).and_modify(|queue| queue.skip_to(span));
         }
         let scanned = self.advance(spans, page, store, disk)?;
-        self.passed.entries += scanned.entries;
-        self.passed.bytes += scanned.bytes;
         self.is_in_use |= spans.iter().any(|span| span.after.is_some());
         let listing = |span: &Span| {
             let entries = &self.leaves[&span.leaf].entries;
@@ -136,24 +134,27 @@ impl SlotScan {
         let Some(from) = spans.iter().find_map(|span| self.next_read(span, page)) else { return Ok(scanned) };
         let full = self.page_keys(page);
         self.next = None;
-        store.scan_with(
-            OnDamage::Fail,
-            &from,
-            &keyspace::slot_range(self.slot).1,
-            disk,
-            |engine_key, value| {
-                let enough = if scanned.bytes < page.bytes { full + 1 } else { 1 };
-                if spans.iter().all(|span| self.leaves[&span.leaf].entries.len() >= enough) {
-                    self.next = Some(engine_key.to_vec());
-                    return false;
-                }
-                scanned.entries += 1;
-                scanned.bytes += engine_key.len() + value.len();
-                self.collect(engine_key, value);
-                true
-            },
-        )?;
-        Ok(scanned)
+        let to = keyspace::slot_range(self.slot).1;
+        let mut deletions = 0;
+        store.engine.visit_entries(&from, &to, disk, &mut |engine_key, value| {
+            let Some(value) = value else {
+                deletions += 1;
+                return true;
+            };
+            let enough = if scanned.bytes < page.bytes { full + 1 } else { 1 };
+            if spans.iter().all(|span| self.leaves[&span.leaf].entries.len() >= enough) {
+                self.next = Some(engine_key.to_vec());
+                return false;
+            }
+            scanned.entries += 1;
+            scanned.bytes += engine_key.len() + value.len();
+            self.collect(engine_key, value);
+            true
+        })?;
+        self.passed.entries += scanned.entries;
+        self.passed.bytes += scanned.bytes;
+        // Removed keys cost time until a compaction drops them, although they do not fill a page.
+        Ok(ScanSize { entries: scanned.entries + deletions, ..scanned })
     }
 
     fn collect(&mut self, engine_key: &[u8], value: &[u8]) {

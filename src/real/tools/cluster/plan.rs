@@ -71,7 +71,8 @@ fn shortfalls(reply: &Value) -> String {
     }
     if is_forced && reply["slots_without_replica"].as_u64() > Some(0) {
         let lost = &reply["slots_without_replica"];
-        out += &format!("\nWARNING: {lost} slots have no responsive replica. All their keys will be lost.");
+        let effect = "All their keys will be lost, unless a replica that remains a member returns.";
+        out += &format!("\nWARNING: {lost} slots have no responsive replica. {effect}");
     }
     // The older layouts stay in force until the change ends, even if it is an abort.
     let failing =

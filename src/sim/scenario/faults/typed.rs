@@ -370,6 +370,22 @@ pub(in crate::sim::scenario) struct Restore {
     pub lasts: Option<Time>,
     pub node: Spanned<String>,
     pub age: Time,
+    pub only: Option<Vec<Part>>,
+    #[serde(default)]
+    pub without: Vec<Part>,
+    #[serde(default)]
+    pub overlay: bool,
+    pub from: Option<Spanned<String>>,
+}
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::sim::scenario) enum Part {
+    Identity,
+    Layouts,
+    Manifest,
+    Logs,
+    Tables,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -6,6 +6,7 @@
 use std::format;
 
 use crate::sim::world::World;
+use crate::sim::world::disk::mixture::Mixture;
 use crate::sim::world::disk::{Files, SimDisk, Unsynced};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
@@ -71,11 +72,16 @@ impl World {
                     amount: self.hosts[node].disk.used(),
                 });
             }
-            Action::Restore { node, .. } => {
-                let disk = &self.hosts[node].disk;
-                let (amount, disk) = (disk.used(), disk.replaced_by(self.copies.get(&index)?.clone()));
+            Action::Restore { node, ref mixture, .. } => {
+                let (host, mut copy) = (&self.hosts[node], self.copies.get(&index)?.clone());
+                if let Some(mixture) = mixture {
+                    copy =
+                        host.without_power(host.disk.clone()).mixed_with(&host.without_power(copy), mixture);
+                }
+                let (amount, disk) = (host.disk.used(), host.disk.replaced_by(copy));
                 // The node cannot tell that its data is stale until it hears from a member that knows better.
-                return Some(Destruction { host: node, disk, forgets: true, amount });
+                let forgets = mixture.as_ref().is_none_or(Mixture::may_pass_unnoticed);
+                return Some(Destruction { host: node, disk, forgets, amount });
             }
             _ => return None,
         };
@@ -107,7 +113,7 @@ impl World {
         self.hosts[node].has_new_disk = true;
         self.strike(node);
         self.crash(node, Unsynced::Lost);
-        self.hosts[node].harmed = self.hosts[node].disk.is_damaged();
+        self.hosts[node].harmed = self.hosts[node].disk.is_damaged() || self.hosts[node].disk.is_mixed;
         // Restoring an old copy has an effect even if the copy replaces an empty disk.
         self.effects[index].effective = amount > 0 || self.hosts[node].disk.used() > 0;
         self.effects[index].amount = amount;
@@ -129,7 +135,8 @@ impl World {
     pub(super) fn copy(&mut self, index: usize) {
         // While a node's disk is swapped out, there is nothing to copy, and the fault that needs the copy will be
         // marked as refused.
-        if let Action::Restore { node, .. } = self.faults[index].action
+        if let Action::Restore { node, ref mixture, .. } = self.faults[index].action
+            && let node = mixture.as_ref().and_then(|it| it.from).unwrap_or(node)
             && self.swap_of(node).is_none()
         {
             let disk = self.hosts[node].disk.clone();

@@ -211,7 +211,7 @@ impl World {
             self.effects[fault].amount += u64::from(right);
         } else if self.hosts[node].is_hurt() && is_of_disk(error) {
             self.call_supervisor(node);
-        } else if self.hosts[node].harmed && is_damage(error) && self.has_harmed_more_than_tables() {
+        } else if self.hosts[node].harmed && is_damage(error) && self.has_harmed_more_than_tables(node) {
             self.hosts[node].disk.wipe();
             self.hosts[node].harmed = false;
             self.hosts[node].has_new_disk = true;
@@ -224,7 +224,10 @@ impl World {
     }
 
     /// A node must be able to start with damaged tables, so only other damage justifies a refusal.
-    fn has_harmed_more_than_tables(&self) -> bool {
+    fn has_harmed_more_than_tables(&self, node: usize) -> bool {
+        if self.hosts[node].disk.is_mixed {
+            return true;
+        }
         let mut effective = self.faults.iter().zip(&self.effects).filter(|(_, effect)| effect.effective);
         effective.any(|(fault, _)| match fault.action {
             Action::Damage { files, .. } => files == Files::Any,
