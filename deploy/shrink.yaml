@@ -5,7 +5,8 @@
 #
 # Each run takes at most one step with the highest-numbered pod. One run removes the node from the cluster. Once the
 # other members have its data, a later run deletes the pod AND ITS VOLUME. The same happens if you remove that node by
-# hand. The nodes must use `join = "auto"`, which is the default.
+# hand. The nodes must use `join = "auto"`, which is the default. If the nodes have zones, the job removes the last
+# pod only while no other zone is larger, so assign the pods to the zones in rotation.
 
 apiVersion: v1
 kind: ServiceAccount
@@ -82,10 +83,13 @@ spec:
                   step=$(printf %s "$status" | jq -r --argjson pods "$pods" '
                     .node as $node | (.members[] | select(.node == $node)) as $own
                     | ([.members[] | select(.slots != null)] | length) as $members
+                    | [.members[] | select(.slots != null) | .zone] as $zones
+                    | ($zones | group_by(.) | map(length) | max) as $largest
                     | if .changing or .pending or .slots_short > 0 or .hints > 0 then "wait"
                       elif $own.slots == null and $own.join == "manual" and $members == $pods - 1 then "delete"
-                      elif $own.slots != null and $members == $pods and .nodes_wanted < $pods then "remove"
-                      else "wait" end')
+                      elif $own.slots == null or $members != $pods or .nodes_wanted >= $pods then "wait"
+                      elif ($zones | map(select(. == $own.zone)) | length) < $largest then "wait: a zone is larger"
+                      else "remove" end')
                   echo "$last: $step"
                   case $step in
                     remove)

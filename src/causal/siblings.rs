@@ -607,6 +607,14 @@ impl Siblings {
         self.parts.insert(at, part);
     }
 
+    pub(in crate::causal) fn insert_all(&mut self, mut parts: Vec<TypedPart>) {
+        if !parts.is_empty() {
+            parts.append(&mut self.parts);
+            parts.order_by_key(|part| part.dot);
+            self.parts = parts;
+        }
+    }
+
     /// Adds a part under a new dot and returns the dot.
     pub(in crate::causal) fn leave(
         &mut self,

@@ -107,6 +107,17 @@ pub fn wanted_with(cluster: ClusterLoad, zones: &[ZoneLoad]) -> usize {
     }
 }
 
+/// Returns whether the `heirs`, each given as its load and its number of slots, can take over another `share` of slots
+/// without any of them filling up, and without becoming so busy that the cluster would grow again.
+pub fn can_take_over(heirs: impl Iterator<Item = (Load, usize)>, share: usize) -> bool {
+    let (mut members, mut held, mut busy, mut fullest) = (0, 0, 0, 0);
+    for (load, slots) in heirs {
+        (members, held) = (members + 1, held + slots);
+        (busy, fullest) = (busy + usize::from(load.busy), fullest.max(usize::from(load.fill)));
+    }
+    fullest * (held + share) <= FULL * held && busy * (held + share) <= BUSY * members * held
+}
+
 /// Defers resizing until the load has been high or low for a sustained period.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Trend {
@@ -228,5 +239,14 @@ mod tests {
             let (first, second) = (after.members.cmp(&members), after.wanted().cmp(&after.members));
             prop_assert!(first.is_eq() || second != first.reverse());
         }
+    }
+
+    #[test]
+    fn heirs_take_over_only_a_share_that_leaves_them_neither_full_nor_busy() {
+        for (load, most) in [(Load { busy: 0, fill: 40 }, 200), (Load { busy: 70, fill: 0 }, 200)] {
+            let heirs = [(load, 100), (Load::default(), 100)];
+            assert_eq!([most, most + 1].map(|share| can_take_over(heirs.into_iter(), share)), [true, false]);
+        }
+        assert!(can_take_over(core::iter::empty(), 1));
     }
 }

@@ -11,6 +11,7 @@
 //! - A former member's data is stale, because the members may since have deleted and swept its keys. If the node is a
 //!   member of the other cluster, it would spread that data there, so it drops all its keys and keeps only its hints.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -26,10 +27,9 @@ use crate::ring::strong::StrongPrefixes;
 use crate::storage::{OnDamage, ReadError};
 
 /// The keys, hints and promises that have to be renumbered or dropped.
+#[derive(Clone, Debug, Hash)]
 pub struct Due {
-    keys: Vec<Bytes>,
-    /// Whether all the keys are dropped.
-    drops_data: bool,
+    keys: VecDeque<Bytes>,
     hints: Vec<(NodeId, Bytes)>,
     promises: Vec<Bytes>,
 }
@@ -41,32 +41,32 @@ pub fn survey(
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Due, ReadError> {
-    let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
+    let ((from, to), mut keys) = (keyspace::data_range(), VecDeque::new());
     replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |engine_key, value| {
         if let Some((_, key)) = keyspace::parse_data_key(engine_key)
             && keyspace::decode_value::<SiblingsRef>(value)
                 .is_ok_and(|held| drops_data || is_due(key, &held, strong))
         {
-            keys.push(Bytes::new(key));
+            keys.push_back(Bytes::new(key));
         }
         true
     })?;
     let hints = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong))?;
     let promises = promises::undissolved(&mut replica.store, ctx.disk)?;
-    Ok(Due { keys, drops_data, hints, promises })
+    Ok(Due { keys, hints, promises })
 }
 
 /// Prepares the keys and hints, then syncs the result. After an error, the node can try again, but some keys may
 /// already have new dots and must not reach its own cluster.
 pub fn prepare(
-    due: Due,
-    strong: &StrongPrefixes,
+    due: &mut Due,
+    (strong, drops_data): (&StrongPrefixes, bool),
     hints: &mut Hints,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    prepare_keys(&due, strong, replica, ctx)?;
-    prepare_hints(due.hints, strong, hints, replica, ctx)?;
+    prepare_keys(due, (strong, drops_data), replica, ctx)?;
+    prepare_hints(core::mem::take(&mut due.hints), strong, hints, replica, ctx)?;
     // Dropping a key raises a promise, so the promises come last.
     promises::dissolve(&due.promises, &mut replica.store, ctx.disk)?;
     promises::forget_swept_series(&mut replica.store, ctx.disk)?;
@@ -74,22 +74,26 @@ pub fn prepare(
     replica.store.discard_floor(ctx.disk)
 }
 
-fn prepare_keys(
-    due: &Due,
-    strong: &StrongPrefixes,
+/// Prepares the keys and removes them from `due`. They may have changed since the survey.
+pub fn prepare_keys(
+    due: &mut Due,
+    (strong, drops_data): (&StrongPrefixes, bool),
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<(), StoreError> {
-    for key in &due.keys {
+    while let Some(key) = due.keys.front() {
         let held = replica.store.load(key, ctx.disk)?;
-        if let Some(next) = prepared(key, &held, strong).filter(|_| !due.drops_data) {
-            replica.store.save(key, Previous::of(&held), &next, ctx.disk)?;
-            ctx.fact(Fact::KeyRenumbered);
-        } else {
-            promises::remove(key, true, &mut replica.store, ctx.disk)?;
-            replica.numbering.has_dropped();
-            ctx.fact(if due.drops_data { Fact::SurplusRemoved } else { Fact::MisfitDropped });
+        if !held.is_empty() && (drops_data || is_due(key, &held, strong)) {
+            if let Some(next) = prepared(key, &held, strong).filter(|_| !drops_data) {
+                replica.store.save(key, Previous::of(&held), &next, ctx.disk)?;
+                ctx.fact(Fact::KeyRenumbered);
+            } else {
+                promises::remove(key, true, &mut replica.store, ctx.disk)?;
+                replica.numbering.has_dropped();
+                ctx.fact(if drops_data { Fact::SurplusRemoved } else { Fact::MisfitDropped });
+            }
         }
+        due.keys.pop_front();
     }
     Ok(())
 }

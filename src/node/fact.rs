@@ -76,6 +76,8 @@ facts! {
     /// This node's cluster yielded to another cluster with the same name, and the node renumbered the writes in a key
     /// or hint so that none of the other cluster's sweeps would cover them.
     KeyRenumbered = "key_renumbered",
+    /// The storage engine had fallen behind during a renumbering, and the node continued where it had stopped.
+    RenumberingResumed = "renumbering_resumed",
     /// A node with a stale layout sent a request to the wrong replicas and received the newest layout instead of a
     /// reply.
     OutdatedRefused = "outdated_refused",

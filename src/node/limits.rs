@@ -100,7 +100,7 @@ chosen_limits! {
     in_flight_bytes: usize = 32 << 10, 512 to 1 << 20;
     /// Keys that may wait to be sent to a peer that lacks them. A later comparison finds the rest.
     repairs_waiting: usize = 16_384, 128 to 1 << 20;
-    /// Removed entries that a scan of the index of expiry times or deleted keys skips per step.
+    /// Removed entries that a page of data, or a scan of the index of expiry times or deleted keys, skips per step.
     removed_skipped: usize = 16_384, 64 to 1 << 20;
     /// Bytes of data from which concurrent edits of a key share writes, once 64 times as much is in flight. Concurrent
     /// reads of such a key share copies and repairs.

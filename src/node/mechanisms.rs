@@ -53,6 +53,9 @@ pub struct Mechanisms {
     pub expiry: ExpiredKeys,
     pub duplicates: DuplicateCheck,
     pub origin: Origin,
+    /// What was left to [dissolve](Mechanisms::dissolve) when the engine fell behind. A large store needs many
+    /// attempts, and cannot afford a survey for each.
+    pub undissolved: Option<dissolve::Due>,
 }
 
 impl Mechanisms {
@@ -181,7 +184,7 @@ impl Mechanisms {
         let is_premature = may_discard(sender, ctx) && coordinator.is_new_replica(from, op, ctx)
             || sender.layout.version == 0 && coordinator.writes.needs_intact_replicas(op);
         if ack.is_some() && is_premature {
-            return coordinator.writes.on_premature(op, from, ctx);
+            return coordinator.writes.on_premature(op, from, beside, ctx);
         }
         coordinator.on_stored(op, from, ack, beside, replica, ctx);
     }
@@ -301,8 +304,8 @@ impl Mechanisms {
         ctx: &mut Context,
     ) -> Result<(), StoreError> {
         self.replica.store.ingestion.discard();
-        if self.replica.store.ingestion.is_pending() {
-            // The batch that is being written would arrive unprepared.
+        // A batch that is being written would arrive unprepared.
+        if self.replica.store.ingestion.is_pending() || self.replica.store.engine.is_behind() {
             return Err(StoreError::Overloaded);
         }
         // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
@@ -315,9 +318,11 @@ impl Mechanisms {
         let mut must_wait = |replica: &Replica, ctx: &mut Context| {
             replica.store.engine.may_pass(ctx.disk) && errors.note(ctx.now.mono, gap) < patience
         };
+        let rest = self.undissolved.take();
+        let is_resumed = rest.is_some();
         let due = (!must_wait(&self.replica, ctx))
-            .then(|| dissolve::survey(strong, drops_data, &mut self.replica, ctx));
-        let Some(Ok(due)) = due.filter(|_| !must_wait(&self.replica, ctx)) else {
+            .then(|| rest.map_or_else(|| dissolve::survey(strong, drops_data, &mut self.replica, ctx), Ok));
+        let Some(Ok(mut due)) = due.filter(|_| !must_wait(&self.replica, ctx)) else {
             self.coordinator.suspended_until =
                 self.coordinator.suspended_until.max(Some(ctx.now.mono + patience));
             return Err(StoreError::Damaged);
@@ -325,13 +330,21 @@ impl Mechanisms {
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
         self.hints.leave_cluster();
+        ctx.out.facts.extend(is_resumed.then_some(Fact::RenumberingResumed));
         let before = self.replica.store.appended();
-        let prepared = dissolve::prepare(due, strong, &mut self.hints, &mut self.replica, ctx);
+        let prepared = match is_resumed {
+            true => dissolve::prepare_keys(&mut due, (strong, drops_data), &mut self.replica, ctx),
+            false => {
+                dissolve::prepare(&mut due, (strong, drops_data), &mut self.hints, &mut self.replica, ctx)
+            }
+        };
         if self.replica.store.appended() > before {
             // A renumbered counter that met its original would count twice.
             self.coordinator.suspended_until = Some(ctx.now.mono + RENUMBERING_PAUSE);
         }
-        prepared
+        self.undissolved = matches!(prepared, Err(StoreError::Overloaded)).then_some(due);
+        // Only a fresh survey can show that nothing is left.
+        if is_resumed && prepared.is_ok() { self.dissolve(strong, drops_data, ctx) } else { prepared }
     }
 
     /// Adapts the mechanisms when the layouts in force change.
@@ -512,6 +525,7 @@ mod tests {
             expiry: ExpiredKeys::default(),
             duplicates: DuplicateCheck::default(),
             origin: Origin::default(),
+            undissolved: None,
         }
     }
 

@@ -79,6 +79,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         repair: Repair::new(has_crashed, damage, sweep),
         expiry: ExpiredKeys::default(),
         duplicates,
+        undissolved: None,
     };
     at.repair.table.reindex = Reindex::open(&mut at.replica.store, env.disk);
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);

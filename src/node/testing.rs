@@ -126,6 +126,14 @@ impl Bench {
         })
     }
 
+    /// Reopens the store, which moves its data to a table.
+    pub fn reopen(&mut self) {
+        self.sync();
+        let (engine, _) =
+            Engine::open(self.shared.config.storage.clone(), &mut self.disk).expect("an intact store");
+        self.replica.store = Store::new(engine, usize::MAX, &mut self.disk).expect("an intact store");
+    }
+
     /// Reopens the store, which moves its data to a table, and makes that table unreadable.
     pub fn restart_without_table(&mut self) -> FileName {
         self.sync();

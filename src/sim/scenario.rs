@@ -36,7 +36,7 @@ use std::vec::Vec;
 
 use crate::base::id::Address;
 use crate::base::rng::Ppm;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::node::consistency::{Consistency, Durability, Options};
@@ -133,6 +133,8 @@ pub struct Scenario {
     pub adversary: Option<AdversaryPlan>,
     /// Whether faults may destroy the last copy of an acknowledged version.
     pub unrestricted: bool,
+    /// Whether the run follows the earlier rules for open loops and overlapping outages, on which old regressions rely.
+    pub legacy: bool,
     pub expect: Expect,
     pub regression: Option<Regression>,
 }
@@ -162,6 +164,12 @@ pub struct Recorded {
 }
 
 impl Scenario {
+    /// Returns the time at which the last group of clients stops.
+    pub fn clients_stop(&self) -> Instant {
+        let stop = self.clients.iter().map(|plan| plan.stop).max().unwrap_or_default();
+        stop.min(Instant::ZERO + self.duration)
+    }
+
     /// Returns whether the run depends on the seed.
     pub fn needs_seed(&self) -> bool {
         self.entropy.0.is_none()

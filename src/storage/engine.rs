@@ -495,7 +495,7 @@ impl Engine {
             }
             Err(why) => return Err(self.poison(Operation::Append(self.wal.active()), why)),
         }
-        self.log_age = 0;
+        (self.log_age, self.reclaim.added) = (0, 0);
         let mut next = Memtable::new(self.config.memtable_bytes);
         if let Some(active) = Arc::get_mut(&mut self.active) {
             next.take_spare(active);

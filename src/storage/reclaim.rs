@@ -9,9 +9,11 @@ use crate::storage::levels::{LAST_LEVEL, Levels};
 
 #[derive(Clone, Debug, Hash)]
 pub struct Reclaim {
-    /// The estimated bytes that deletes have made obsolete. A busy store rewrites its last level so often that it
-    /// rarely needs a reclamation.
+    /// The estimated bytes that deletes and far smaller values have made obsolete. A busy store rewrites its last level
+    /// so often that it rarely needs a reclamation.
     pub obsolete: u64,
+    /// The bytes by which values have grown in the active memtable, less those that have been removed from it again.
+    pub added: usize,
     /// Whether the store is short of space, and a reclamation might free some.
     pub is_owed: bool,
     /// Whether a reclamation is waiting to freeze the memtable.
@@ -29,6 +31,7 @@ impl Reclaim {
         });
         Reclaim {
             obsolete: deletes.saturating_mul(bytes / entries),
+            added: 0,
             is_owed: false,
             is_wanted: false,
             until: None,

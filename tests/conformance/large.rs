@@ -93,15 +93,17 @@ fn writes_are_delayed_while_the_log_has_a_large_backlog() {
 /// With a fixed block size, the index would be a quarter of the table and would not fit in the cache.
 #[test]
 fn the_index_of_a_large_table_with_long_keys_fits_in_the_cache() {
-    let mut store = Store::must_open(Config { cache_bytes: 4 << 20, ..config(25) }, SimDisk::new());
-    let key = |n: u32| format!("{n:05}{}", "k".repeat(KEY_MAX - 5));
-    (0..21_000).for_each(|n| store.put(&key(n), Some("value")));
-    store.pump().expect("the disk works");
-    assert_eq!(store.files(FileKind::Table), 1);
-    assert_eq!(store.get(&key(0)).as_deref(), Some("value"));
-    store.disk.take_cost();
-    assert_eq!(store.get(&key(20_000)).as_deref(), Some("value"));
-    assert_eq!(store.disk.take_cost().reads, 1, "only the data block should be read");
+    for (block_bytes, cache_bytes) in [(4 << 10, 2 << 20), (256, 4 << 20)] {
+        let mut store = Store::must_open(Config { block_bytes, cache_bytes, ..config(25) }, SimDisk::new());
+        let key = |n: u32| format!("{n:05}{}", "k".repeat(KEY_MAX - 5));
+        (0..21_000).for_each(|n| store.put(&key(n), Some("value")));
+        store.pump().expect("the disk works");
+        assert_eq!(store.files(FileKind::Table), 1);
+        assert_eq!(store.get(&key(0)).as_deref(), Some("value"));
+        store.disk.take_cost();
+        assert_eq!(store.get(&key(20_000)).as_deref(), Some("value"));
+        assert_eq!(store.disk.take_cost().reads, 1, "only the data block should be read");
+    }
 }
 
 #[test]

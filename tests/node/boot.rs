@@ -465,6 +465,21 @@ fn a_dissolved_cluster_hands_over_a_slot_larger_than_the_hint_size_limit() {
     assert!(keys.iter().all(|key| table.get(2, key).0 == ["v"]));
 }
 
+#[test]
+fn a_node_that_needs_many_attempts_to_yield_continues_where_it_stopped() {
+    let mut table = Table::with(3, |config| config.storage.memtable_bytes = 16 << 10);
+    let config = table.crash(1);
+    table.disks.insert(1, SimDisk::new());
+    table.partition(&[1]);
+    table.boot(Config { founders: 1, ..config }).expect("the node starts with an empty disk");
+    table.advance(Duration::from_secs(40));
+    let keys = table.fill(200, &"v".repeat(1000));
+    table.heal();
+    table.advance(Duration::from_secs(120));
+    assert!(table.count(Fact::RenumberingResumed) > 3 && table.count(Fact::KeyRenumbered) == keys.len());
+    assert!(keys.iter().all(|key| table.get(2, key).0.len() == 1));
+}
+
 /// Both clusters complete a sweep before they meet, so each has a floor above the other's writes.
 #[test]
 fn merging_two_swept_clusters_loses_no_writes() {

@@ -7,7 +7,9 @@ use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::{SIBLINGS_BYTES_MAX, SIBLINGS_MAX, VALUE_MAX};
 use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::types::edit::{Edit, Update};
+use kvsim::causal::types::part::OVERHEAD;
 use kvsim::node::fact::Fact;
+use kvsim::node::limits::Limits;
 use kvsim::node::request::{Command, Outcome, Rejection, Request};
 use kvsim::quorum::tally::Level;
 
@@ -117,6 +119,34 @@ fn the_records_of_a_full_hash_of_counters_leave_room_for_other_types() {
     assert!(is_written(table.put(1, "key", &"v".repeat(VALUE_MAX))));
     assert!(is_written(table.request(1, put_with("key", &"v".repeat(VALUE_MAX), Some(Bytes::default())))));
     assert_matches!(add(&mut table, "v"), Outcome::Rejected(Rejection::Large { .. }));
+}
+
+#[test]
+fn an_expiry_time_takes_no_room_from_the_members_of_a_set() {
+    let mut table = Table::with(1, |config| config.value_max = VALUE_MAX as u32);
+    let member = |letter: &str| Update::Add(letter.repeat(VALUE_MAX - OVERHEAD).as_str().into());
+    for update in [member("a"), Update::Expire(Some(WallTime(u64::MAX / 2))), member("b")] {
+        assert_matches!(table.request(1, edit("key", None, update)), Some(Outcome::Written { .. }));
+    }
+    let outcome = table.request(1, edit("key", None, Update::Add(Bytes::default())));
+    assert_matches!(outcome, Some(Outcome::Rejected(Rejection::Large { .. })));
+}
+
+#[test]
+fn the_overdue_edits_of_a_burst_are_applied_in_several_steps() {
+    let mut table = Table::new(3);
+    let assign = |number: usize| edit("key", Some(&number.to_string()), Update::Assign("value".into()));
+    table.slow_disks.extend([1, 2, 3]);
+    let tags: Vec<u64> = (0..200).map(|number| table.ask(1, assign(number))).collect();
+    let mut applied = table.peek(1, "key").parts().len();
+    while applied < tags.len() && table.replies.is_empty() {
+        table.advance(Duration::from_millis(1));
+        let before = std::mem::replace(&mut applied, table.peek(1, "key").parts().len());
+        assert!(applied - before <= 1 + Limits::default().edits_grouped, "{before} to {applied}");
+    }
+    (1..=3).for_each(|node| table.release_syncs(node, Ok(())));
+    assert!(table.count(Fact::EditParked) > 2 * Limits::default().edits_grouped);
+    assert!(tags.iter().all(|tag| matches!(table.replies.get(tag), Some(Outcome::Written { .. }))));
 }
 
 /// A replica that was unreachable receives maximum-size values, either as hints or through repair.

@@ -212,3 +212,20 @@ fn hints_postpone_a_shrink_until_they_are_delivered() {
     table.advance(SHRINK_AFTER);
     assert_eq!(table.nodes[&2].look().status().nodes_wanted, 5);
 }
+
+#[test]
+fn a_spare_with_a_high_capacity_stays_while_its_share_would_fill_a_member() {
+    let mut table = Table::with(6, |config| {
+        (config.founders, config.shrink_after) = (5, SHRINK_AFTER);
+        config.join = Join::Auto;
+        if config.node == Some(NodeId(6)) {
+            (config.join, config.capacity) = (Join::Spare, 8);
+        }
+    });
+    table.step(1, Input::Order(Orders::of(NodeId(6), Order::Join)));
+    for (fill, members) in [(60, 6), (50, 5)] {
+        table.fills.insert(1, fill);
+        table.advance(SHRINK_AFTER.saturating_mul(4));
+        assert_eq!(size(&table), Some(members), "{fill}");
+    }
+}

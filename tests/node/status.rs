@@ -771,3 +771,16 @@ fn a_wiped_member_that_has_no_layout_does_not_count_as_a_copy() {
     table.advance(A_WHILE);
     assert_eq!(status(&table).0["slots_short"], 0);
 }
+
+#[test]
+fn a_plan_warns_of_a_lost_zone_and_of_a_replica_that_is_down() {
+    let table = Table::zoned(5, 3, |_| {});
+    let warns = |node| plan(&table, Order::Leave, node).1.contains("16384 slots will span fewer zones");
+    assert_eq!(["n1", "n2", "n3", "n4", "n5"].into_iter().filter(|node| warns(node)).count(), 1);
+    let mut table = Table::zoned(6, 4, |config| config.n = 4);
+    table.crash(4);
+    table.advance(A_WHILE);
+    let (reply, text) = ask(&table, &Ask::Plan(vec![Change::Replicas(3)]), &Task::Plan(String::new()));
+    assert!(text.contains("cannot finish without n4") && !text.contains("fewer zones"), "{text}");
+    assert_eq!(reply["slots_short"], reply["nodes"][3]["slots"]);
+}

@@ -50,6 +50,8 @@ pub struct Table {
     pub ahead: BTreeMap<u64, Duration>,
     /// Whether the nodes learn how much space is free on their disks.
     pub measures_space: bool,
+    /// How full each node finds its disk, in percent.
+    pub fills: BTreeMap<u64, u8>,
     held: Vec<(u64, SyncRequest)>,
     /// The number of completed syncs.
     pub syncs: usize,
@@ -114,6 +116,7 @@ impl Table {
             unread: Vec::new(),
             ahead: BTreeMap::new(),
             measures_space: false,
+            fills: BTreeMap::new(),
             held: Vec::new(),
             syncs: 0,
             replies: BTreeMap::new(),
@@ -315,7 +318,9 @@ impl Table {
         let ahead = self.ahead.get(&id).copied().unwrap_or_default();
         let now = Now { mono: self.now, wall: WallTime((self.now + ahead).0) };
         let (Some(node), Some(disk)) = (self.nodes.get_mut(&id), self.disks.get_mut(&id)) else { return };
-        let usage = Usage { free: disk.free().filter(|_| self.measures_space), ..Usage::default() };
+        let (free, fill) =
+            (disk.free().filter(|_| self.measures_space), self.fills.get(&id).map_or(0, |it| *it));
+        let usage = Usage { free, fill, ..Usage::default() };
         let mut env = Env { usage, ..Env::new(now, disk, &mut out) };
         while !node.prefetch(&input, &mut env) {}
         node.step(input, &mut env);

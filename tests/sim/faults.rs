@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kvsim::base::time::{Duration, Instant};
 use kvsim::node::fact::Fact;
 use kvsim::sim::drive::run::{self, Ended};
+use kvsim::sim::drive::simulation::Simulation;
 use kvsim::sim::scenario::Scenario;
 use kvsim::sim::scenario::draw::plan;
 use kvsim::sim::scenario::verdict::Verdict;
@@ -346,4 +347,39 @@ fn the_conviction_of_a_node_that_must_serve_is_a_failure() {
         "#,
     );
     assert!(format!("{:?}", ended.reasons).contains("although both are healthy"), "{:?}", ended.reasons);
+}
+
+#[test]
+fn the_end_of_one_outage_does_not_end_another() {
+    let crash = |rest| format!("[[fault]]\ncrash = {{ node = 'n2', on = 'now', {rest} }}\n");
+    let (long, short) = (crash("at = '3s', for = '4s'"), crash("at = '4s', for = '1s'"));
+    let restart = "[[fault]]\nrestart = { at = '3s', node = 'n2' }\n";
+    for (faults, is_up) in [(format!("{long}{short}"), false), (format!("{long}{restart}{short}"), true)] {
+        let mut simulation = Simulation::new(scenario(&faults), 42);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(6));
+        assert_eq!(simulation.world.hosts()[1].is_up(), is_up, "{faults}");
+    }
+}
+
+#[test]
+fn a_run_that_tests_less_than_its_file_says_is_vacuous() {
+    let gets = "[{ at = '3s', client = 0, op = 'get', key = 'k', node = 'n1' }, \
+                { at = '4s', client = 0, op = 'get', key = 'k', node = 'n2' }, \
+                { at = '5s', client = 0, op = 'get', key = 'k', node = 'n1' }]";
+    let stuck =
+        format!("timeout = '9s'\noperations = {gets}\n[[fault]]\npause = {{ at = '3s', node = 'n2' }}");
+    for (more, reason) in [
+        (&*stuck, "the operation listed for 5s never started"),
+        ("count = 1\n[expect]\nduring_change = ['crash']", "there was no crash"),
+        ("count = 1\n[expect]\nnews_rounds = 5", "no node failed"),
+    ] {
+        let text = format!("[cluster]\nnodes = 3\n[run]\nduration = '6s'\n[clients]\n{more}");
+        let scenario = Arc::new(Scenario::read(&text, "faults").expect("a valid file"));
+        let ended = run::run(scenario, 42, false, &mut |_| {});
+        assert!(
+            ended.verdict == Verdict::Vacuous && ended.reasons[0].contains(reason),
+            "{:?}",
+            ended.reasons
+        );
+    }
 }

@@ -2,9 +2,9 @@
 
 use kvsim::base::time::{Duration, Instant};
 use kvsim::node::message::Message;
-use kvsim::sim::drive::rest;
 use kvsim::sim::drive::service::check;
 use kvsim::sim::drive::simulation::Simulation;
+use kvsim::sim::drive::{rest, run};
 use kvsim::sim::judge::activity::Activity;
 use kvsim::sim::judge::status;
 use kvsim::sim::scenario::Scenario;
@@ -79,4 +79,16 @@ fn a_status_that_shows_a_dead_node_as_up_is_detected() {
     simulation.world.host_mut(1).stop();
     let error = status::first_error(&simulation.world).expect("no node has noticed yet");
     assert_eq!(error.text, "the status of n1 wrongly says that n2 is up");
+}
+
+#[test]
+fn a_healthy_cluster_serves_even_if_the_keys_of_the_check_are_strong() {
+    for prefix in ["k", "k1"] {
+        let text = format!(
+            "[cluster]\nnodes = 3\nstrong = ['{prefix}']\n[run]\nduration = '3s'\n[clients]\ncount = 1"
+        );
+        let scenario = Arc::new(Scenario::read(&text, "service").expect("a valid file"));
+        let ended = run::run(scenario, 1, false, &mut |_| {});
+        assert!(ended.reasons.is_empty(), "{prefix}: {:?}", ended.reasons);
+    }
 }

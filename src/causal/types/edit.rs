@@ -6,6 +6,7 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::RequestId;
 use crate::base::limits::{EDITS_MAX, KEY_MAX, VALUE_MAX};
+use crate::base::sorted::SortedSet;
 use crate::base::time::WallTime;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Actor, Dot, Write};
@@ -13,6 +14,9 @@ use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{Holds, Kind, PartContent, TypedPart};
 use crate::causal::types::view::{Leaf, integer};
+
+/// The number of edits from which it pays to set aside the parts that they do not affect.
+const LONG_REQUEST: usize = 8;
 
 /// A change to one field of a map. If `field` is `None`, the change applies to the key itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -84,6 +88,12 @@ impl Edit {
     /// Returns whether the edit removes a member or a field.
     pub fn removes(&self) -> bool {
         matches!(self.update, Update::TakeOut(_) | Update::Clear)
+    }
+
+    /// Returns the member that the edit adds or removes, if the key itself is the set.
+    fn own_member(&self) -> Option<&Bytes> {
+        let (Update::Add(member) | Update::TakeOut(member)) = &self.update else { return None };
+        self.field.is_none().then_some(member)
     }
 
     /// Returns whether both edits apply to the same field and have the same type.
@@ -179,6 +189,7 @@ impl Siblings {
         let replaceable = self.parts().iter().filter(|part| !part.is_of_counter());
         let before: Vec<Dot> = replaceable.map(|part| part.dot).collect();
         self.drop_idle_expiry();
+        let unaffected = self.take_unaffected(edits);
         edits.iter().filter(|edit| edit.counts()).for_each(|edit| self.renew_cleared(write, &edit.field));
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
@@ -194,6 +205,7 @@ impl Siblings {
             dot = left.unwrap_or_else(|| self.number(write));
             result = if edit.counts() { changed } else { result.saturating_add(changed) };
         }
+        self.insert_all(unaffected);
         // The coordinator of the next edit may not know that this one has emptied the key.
         if edits.iter().any(Edit::removes) {
             self.drop_idle_expiry();
@@ -206,6 +218,21 @@ impl Siblings {
         let replaced = if took { Replaced::Held } else { Replaced::Nothing };
         self.remember(write, dot, edits.len() as u64, replaced);
         Ok(Edited { dot, result })
+    }
+
+    /// Removes and returns the fields or members that a long request does not name, because each edit scans all
+    /// remaining parts. They are of the type that all the edits require, so no type check depends on them.
+    fn take_unaffected(&mut self, edits: &[Edit]) -> Vec<TypedPart> {
+        if edits.len() < LONG_REQUEST {
+            return Vec::new();
+        }
+        let fields: Option<SortedSet<_>> = edits.iter().map(|edit| edit.field.as_ref()).collect();
+        if let Some(fields) = fields {
+            return self.extract(|part| part.field.as_ref().is_some_and(|it| !fields.contains(it)));
+        }
+        let members: Option<SortedSet<_>> = edits.iter().map(Edit::own_member).collect();
+        let Some(members) = members else { return Vec::new() };
+        self.take_parts(&None, |part| part.member().is_some_and(|it| !members.contains(it)))
     }
 
     /// Drops the expiry time if the key does not exist, perhaps because its last set member was removed. The time must

@@ -6,11 +6,12 @@
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot, Zone};
+use crate::base::limits::SLOTS;
 use crate::base::site::Site;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::{Card, Join, Standing};
-use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, wanted_with};
+use crate::member::load::{ClusterLoad, Trend, URGENT, ZoneLoad, can_take_over, wanted_with};
 use crate::member::notices::{Notices, Terms};
 use crate::member::view::ClusterView;
 use crate::node::cluster::plan::{Order, Orders, tenants};
@@ -175,8 +176,10 @@ impl Scaling {
                 view.standing(*node).join == Join::Spare
                     && size(&site.zone) > *self.zones.get(&site.zone).unwrap_or(&1)
             };
-            let leaver = members.iter().filter(is_surplus).max_by_key(|it| (size(&it.site.zone), it.node));
-            return leaver.filter(|_| has_room).map_or_default(|it| Orders::of(it.node, Order::Leave));
+            let mut spares: Vec<&Member> = members.iter().filter(is_surplus).filter(|_| has_room).collect();
+            spares.order_by_key(|it| (size(&it.site.zone), it.node));
+            let leaver = spares.into_iter().rfind(|it| self.can_spare(it, placement, view));
+            return leaver.map_or_default(|it| Orders::of(it.node, Order::Leave));
         }
         let mut sizes: SortedMap<&Zone, usize> = SortedMap::new();
         // A spare is of no use in a zone that has enough members, unless the cluster lacks replicas.
@@ -204,6 +207,25 @@ impl Scaling {
         let joiners =
             choose(useful.into_iter().map(|(_, card)| card).collect(), wanted - members.len(), placement);
         Orders { nodes: joiners.iter().map(|card| (card.node, Order::Join)).collect(), ..Orders::default() }
+    }
+
+    /// Returns whether the other members can take over the slots of `leaver`. The target size assumes an average share,
+    /// but a member with a high capacity has many more slots.
+    fn can_spare(&self, leaver: &Member, placement: &Placement, view: &ClusterView) -> bool {
+        let mut slots: SortedMap<NodeId, usize> = SortedMap::new();
+        for run in placement.runs() {
+            placement
+                .replicas(Slot(run.start))
+                .iter()
+                .for_each(|&it| *slots.entry(it).or_default() += run.len());
+        }
+        let share = slots.remove(&leaver.node).unwrap_or(0);
+        let is_near = |it: &Member| self.zones.is_empty() || it.site.zone == leaver.site.zone;
+        // A member that has every slot cannot take over any.
+        let heirs = slots
+            .iter()
+            .filter(|&(&node, &slots)| slots < SLOTS.into() && placement.member(node).is_some_and(is_near));
+        can_take_over(heirs.map(|(&node, &slots)| (view.standing(node).load, slots)), share)
     }
 
     /// Returns the cluster's load as seen by node `me`.

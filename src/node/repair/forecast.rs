@@ -7,26 +7,35 @@ use crate::base::time::{Duration, Instant};
 pub const WHOLE: u64 = 1_000_000;
 /// The pace is measured over one to two periods of this length.
 const PERIOD: Duration = Duration::from_secs(10);
+/// How long an estimate stays valid without progress. Progress counts slots, so it also stops within a very large slot.
+const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
-/// The time and the progress at the start of the previous period and of the current one.
 #[derive(Clone, Debug, Hash)]
-pub struct Forecast([(Instant, u64); 2]);
+pub struct Forecast {
+    /// The time and the progress at the start of the previous period and of the current one.
+    periods: [(Instant, u64); 2],
+    /// The latest progress, and when it was reached.
+    latest: (Instant, u64),
+}
 
 impl Forecast {
     pub fn new(now: Instant) -> Forecast {
-        Forecast([(now, 0); 2])
+        Forecast { periods: [(now, 0); 2], latest: (now, 0) }
     }
 
     pub fn note(&mut self, done: u64, now: Instant) {
-        let current @ (since, before) = self.0[1];
+        if done != self.latest.1 {
+            self.latest = (now, done);
+        }
+        let current @ (since, before) = self.periods[1];
         if now.since(since) >= PERIOD && done > before {
-            self.0 = [current, (now, done)];
+            self.periods = [current, (now, done)];
         }
     }
 
-    /// Returns `None` if there has been no progress yet.
+    /// Returns `None` if there has been no recent progress.
     pub fn seconds_left(&self, done: u64, now: Instant) -> Option<u32> {
-        let (since, before) = self.0[0];
+        let (since, before) = (now.since(self.latest.0) < ESTIMATE_LASTS).then_some(self.periods[0])?;
         let millis = now.since(since).as_millis().saturating_mul(WHOLE.saturating_sub(done));
         millis.checked_div(done.saturating_sub(before))?.div_ceil(1000).try_into().ok()
     }
@@ -45,5 +54,16 @@ mod tests {
             forecast.seconds_left(done, now)
         });
         assert_eq!(estimates[2..], [Some(4_980), Some(4_975)]);
+    }
+
+    #[test]
+    fn there_is_no_estimate_while_pages_arrive_for_a_single_slot() {
+        let mut forecast = Forecast::new(Instant::ZERO);
+        let estimates = [1, 3, 4].map(|second| {
+            let now = Instant::ZERO + Duration::from_secs(second);
+            forecast.note(WHOLE / 100, now);
+            forecast.seconds_left(WHOLE / 100, now)
+        });
+        assert_eq!(estimates, [Some(99), Some(297), None]);
     }
 }

@@ -63,8 +63,6 @@ const GRACE_SHARE: u64 = 8;
 const GRACE_MAX: Duration = Duration::from_secs(300);
 /// The longest time for which a request holds up those to other sources, in case its source is distant or silent.
 const TURN_MAX: Duration = Duration::from_millis(2);
-/// How long the estimate of the remaining time stays valid if no page arrives.
-const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Hash)]
 pub struct Transfer {
@@ -386,8 +384,8 @@ impl Transfer {
     }
 
     pub fn progress(&self, now: Instant) -> TransferProgress {
-        let (done, is_moving) = (self.done(), now.since(self.advanced) < ESTIMATE_LASTS);
-        let seconds_left = self.forecast.seconds_left(done, now).filter(|_| is_moving);
+        let done = self.done();
+        let seconds_left = self.forecast.seconds_left(done, now);
         TransferProgress { percent: (done * 100 / WHOLE) as u8, seconds_left }
     }
 

@@ -8,6 +8,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::replica::{Replica, keyspace};
+use crate::storage::OnDamage;
 
 /// The maximum number of key and value bytes read for one page. Reading stops at this limit even if the page is not
 /// full.
@@ -23,19 +24,21 @@ pub fn read(range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Opti
     let (from, to) = (keyspace::place(&range.from), keyspace::place(&(range.to, Bytes::default())));
     let mut page = KeyPage { entries: Vec::new(), next: None };
     let mut bytes = 0;
-    let scanned = replica.store.engine.visit_entries(&from, &to, ctx.disk, &mut |engine_key, value| {
-        let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
-        if page.entries.len() >= range.max.into() || bytes >= READ_MAX {
-            page.next = Some((slot, Bytes::new(key)));
-            return false;
-        }
-        bytes += key.len() + value.map_or(DELETION, <[u8]>::len);
-        let Some(value) = value else { return true };
-        // Data for a slot that has moved to other nodes may be stale, so its keys are not listed.
-        let siblings = placement.owns(me, slot).then(|| keyspace::decode_value::<SiblingsRef>(value).ok());
-        page.entries.extend(siblings.flatten().map(|siblings| KeyEntry::new(key, &siblings, now)));
-        true
-    });
+    let scanned =
+        replica.store.engine.visit_all(&from, &to, OnDamage::Fail, ctx.disk, &mut |engine_key, value| {
+            let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
+            if page.entries.len() >= range.max.into() || bytes >= READ_MAX {
+                page.next = Some((slot, Bytes::new(key)));
+                return false;
+            }
+            bytes += key.len() + value.map_or(DELETION, <[u8]>::len);
+            let Some(value) = value else { return true };
+            // Data for a slot that has moved to other nodes may be stale, so its keys are not listed.
+            let siblings =
+                placement.owns(me, slot).then(|| keyspace::decode_value::<SiblingsRef>(value).ok());
+            page.entries.extend(siblings.flatten().map(|siblings| KeyEntry::new(key, &siblings, now)));
+            true
+        });
     ctx.out.facts.extend(scanned.is_err().then_some(Fact::DamageRefused));
     scanned.ok().map(|()| page)
 }

@@ -104,30 +104,37 @@ fn fill(
     let next_place = |slot: Slot| next_shared(slot).map(|next| (next, Bytes::default()));
     let mut start = next_place(content.part.from.0).map(|next| next.max(content.part.from.clone()));
     let to = keyspace::place(&content.part.to);
-    let (mut seen, mut bytes, mut jumps, mut is_damaged) = (0, 0, 0, false);
+    let (mut seen, mut bytes, mut jumps, mut removed, mut is_damaged) = (0, 0, 0, 0, false);
     while let Some(from) = start.take().filter(|from| *from < content.part.to) {
         let (from, mut passed) = (keyspace::place(&from), 0);
-        let scanned = store.scan_with(OnDamage::SkipBlocks, &from, &to, disk, |engine_key, value| {
-            let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
-            if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries || jumps >= JUMPS_MAX {
-                content.next = Some((slot, Bytes::new(key)));
-                return false;
-            }
-            passed = if shared(slot) { 0 } else { passed + weight(value.len()) };
-            if passed >= JUMP_AFTER {
-                (start, jumps) = (next_place(slot), jumps + 1);
-            }
-            if passed > 0 {
-                return passed < JUMP_AFTER;
-            }
-            match keyspace::decode_value(value) {
-                Ok(siblings) => content.entries.push((Bytes::new(key), Arc::new(siblings))),
-                Err(_) => is_damaged = true,
-            }
-            seen += 1;
-            bytes += key.len() + value.len();
-            true
-        });
+        let scanned =
+            store.engine.visit_all(&from, &to, OnDamage::SkipBlocks, disk, &mut |engine_key, value| {
+                let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
+                let is_full =
+                    bytes >= limits.refetch_bytes || seen >= limits.refetch_entries || jumps >= JUMPS_MAX;
+                if is_full && value.is_some() || removed >= limits.removed_skipped {
+                    content.next = Some((slot, Bytes::new(key)));
+                    return false;
+                }
+                let Some(value) = value else {
+                    removed += 1;
+                    return true;
+                };
+                passed = if shared(slot) { 0 } else { passed + weight(value.len()) };
+                if passed >= JUMP_AFTER {
+                    (start, jumps) = (next_place(slot), jumps + 1);
+                }
+                if passed > 0 {
+                    return passed < JUMP_AFTER;
+                }
+                match keyspace::decode_value(value) {
+                    Ok(siblings) => content.entries.push((Bytes::new(key), Arc::new(siblings))),
+                    Err(_) => is_damaged = true,
+                }
+                seen += 1;
+                bytes += key.len() + value.len();
+                true
+            });
         if scanned.is_err() || is_damaged {
             return Err(StoreError::Damaged);
         }
@@ -158,5 +165,18 @@ mod tests {
         let Ok(page) = page else { panic!("the store should be readable") };
         assert!(page.entries.is_empty());
         assert_eq!(page.next, Some((Slot(end), Bytes::new(&[0]))));
+    }
+
+    #[test]
+    fn a_page_ends_within_a_long_run_of_removed_keys() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        for slot in (0..100).map(Slot) {
+            let key = keyspace::place(&(slot, "key".into()));
+            replica.store.engine.put(&key, None, &mut disk).expect("the disk has space");
+        }
+        let part = Part { from: (Slot(0), Bytes::default()), to: (Slot(SLOTS), Bytes::default()) };
+        let limits = Limits { removed_skipped: 64, ..Limits::default() };
+        let page = gather(&mut replica.store, part, &|_| true, &limits, &mut disk);
+        assert_eq!(page.ok().and_then(|page| page.next), Some((Slot(64), "key".into())));
     }
 }

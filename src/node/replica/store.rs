@@ -434,13 +434,13 @@ impl Store {
             self.index_for_sweep(key, disk)?;
         }
         let data_key = |buffer: &mut Vec<u8>| keyspace::data_key(slot, key, buffer);
-        let position = self.with_key(data_key, |store, key| match after.is_empty() {
-            true => Ok(store.engine.put(key, None, disk)?),
-            false => store.write(key, after, disk).map(|(_, position)| position),
+        let position = self.with_key(data_key, |store, key| {
+            store.engine.note_resize(key, before.bytes, after.value_bytes());
+            match after.is_empty() {
+                true => Ok(store.engine.put(key, None, disk)?),
+                false => store.write(key, after, disk).map(|(_, position)| position),
+            }
         })?;
-        if before.fingerprint.is_some() && after.is_deleted() {
-            self.engine.note_obsolete(before.bytes);
-        }
         self.update_tree(slot, key, before.fingerprint, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
         Ok(position)
@@ -630,7 +630,7 @@ impl Store {
         mut each: impl FnMut(&[u8]) -> bool,
     ) -> Result<Option<Vec<u8>>, ReadError> {
         let (mut skipped, mut rest) = (0, None);
-        self.engine.visit_entries(from, to, disk, &mut |key, value| {
+        self.engine.visit_all(from, to, OnDamage::Fail, disk, &mut |key, value| {
             if value.is_some() {
                 return each(key);
             }
@@ -695,7 +695,6 @@ mod tests {
     use crate::base::id::NodeId;
     use crate::base::time::WallTime;
     use crate::causal::dot::Actor;
-    use crate::causal::siblings::Siblings;
     use crate::node::testing::Bench;
 
     #[test]
@@ -715,43 +714,56 @@ mod tests {
         assert_eq!(steps, [Some(3), None, Some(9)]);
     }
 
+    fn large_value() -> Option<Bytes> {
+        Some(Bytes::new(&alloc::vec![7; Bench::new(1).shared.config.storage.memtable_bytes as usize / 128]))
+    }
+
+    /// Replaces the value of each key.
+    fn write_all(bench: &mut Bench, writes: impl Iterator<Item = (usize, Option<Bytes>)>) {
+        for (key, value) in writes {
+            let (key, actor) =
+                (Bytes::new(&(key as u64).to_be_bytes()), Actor { node: NodeId(99), epoch: 1 });
+            bench.act(|replica, ctx| {
+                let mut siblings = replica.store.load(&key, ctx.disk).expect("the disk works");
+                siblings.write(actor, &siblings.clock().clone(), WallTime(1), value);
+                replica.merge(&key, &siblings, ctx).expect("stored");
+            });
+            bench.sync();
+        }
+    }
+
+    /// Returns whether a reclamation is due after `writes` to a table of 32 large and 468 small values.
+    fn reclaims_after(writes: impl Iterator<Item = (usize, Option<Bytes>)>) -> bool {
+        let (mut bench, large) = (Bench::new(1), large_value());
+        write_all(
+            &mut bench,
+            (0..500).map(|key| (key, if key < 32 { large.clone() } else { Some("1".into()) })),
+        );
+        bench.reopen();
+        write_all(&mut bench, writes);
+        bench.replica.store.engine.reclaim()
+    }
+
     #[test]
     fn a_reclamation_depends_on_the_size_of_the_deleted_values_and_not_on_their_number() {
-        for deletes_large in [false, true] {
-            let mut bench = Bench::new(1);
-            let large =
-                Bytes::new(&alloc::vec![7; bench.shared.config.storage.memtable_bytes as usize / 128]);
-            for number in 0..500u16 {
-                let (key, is_large) = (Bytes::new(&number.to_be_bytes()), number < 32);
-                let (actor, mut siblings) = (Actor { node: NodeId(99), epoch: 1 }, Siblings::default());
-                let first = if is_large { large.clone() } else { "1".into() };
-                for value in core::iter::once(Some(first)).chain((is_large == deletes_large).then_some(None))
-                {
-                    siblings.write(actor, &siblings.clock().clone(), WallTime(1), value);
-                    bench.act(|replica, ctx| replica.merge(&key, &siblings, ctx).map(drop)).expect("stored");
-                }
-                bench.sync();
-            }
-            assert_eq!(bench.replica.store.engine.reclaim(), deletes_large);
-        }
+        assert_eq!([0..32, 32..500].map(|keys| reclaims_after(keys.map(|key| (key, None)))), [true, false]);
     }
 
     /// A reclamation rewrites the whole store. Overwrites do not need one, because they trigger ordinary compactions.
     #[test]
-    fn deletes_schedule_a_reclamation_but_overwrites_do_not() {
-        for is_deleted in [false, true] {
-            let mut bench = Bench::new(1);
-            let value =
-                Bytes::new(&alloc::vec![7; bench.shared.config.storage.memtable_bytes as usize / 128]);
-            for key in (0..32).map(|key| Bytes::new(&[key])) {
-                let (actor, mut siblings) = (Actor { node: NodeId(99), epoch: 1 }, Siblings::default());
-                for value in [Some(value.clone()), (!is_deleted).then(|| "new".into())] {
-                    siblings.write(actor, &siblings.clock().clone(), WallTime(1), value);
-                    bench.act(|replica, ctx| replica.merge(&key, &siblings, ctx).map(drop)).expect("stored");
-                }
-                bench.sync();
-            }
-            assert_eq!(bench.replica.store.engine.reclaim(), is_deleted);
+    fn only_the_space_of_values_that_have_reached_a_table_is_reclaimed() {
+        let (large, small, new) = (large_value(), Some(Bytes::from("small")), 1000usize);
+        let half = large.as_ref().map(|large| Bytes::new(&large[..large.len() / 2]));
+        for (steps, is_due) in [
+            (&[(0, &large)][..], false),
+            (&[(0, &half)], false),
+            (&[(0, &small)], true),
+            (&[(0, &large), (0, &None)], true),
+            (&[(0, &None), (new, &large)], true),
+            (&[(new, &large), (new, &None)], false),
+        ] {
+            let of_key = |key: usize| steps.iter().map(move |&(first, value)| (first + key, value.clone()));
+            assert_eq!(reclaims_after((0..32).flat_map(of_key)), is_due);
         }
     }
 }

@@ -176,6 +176,12 @@ fn ranges(wanted: impl Fn(Slot) -> bool) -> Vec<[u16; 2]> {
     ranges
 }
 
+/// Returns the number of zones that hold a copy of `slot` under the newest layout.
+fn zones(placement: &Placement, slot: Slot) -> usize {
+    let replicas = placement.zoned_sets(slot).take(1).flatten();
+    replicas.map(|(_, zone)| zone).collect::<BTreeSet<_>>().len()
+}
+
 /// Returns what each node would gain and lose if the changes in `orders` were applied. The sizes assume that all slots
 /// hold the same amount of data.
 fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), status: &Status) -> Value {
@@ -202,6 +208,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
             "loses": loses,
             "hands_over": loses > 0 && after.member(node).is_none() && is_source,
             "lacks_space": fetches && !look.view().standing(node).load.has_space(),
+            "awaited": fetches && !look.is_usable(node),
             "slots": slots,
             "bytes": bytes(slots),
             "capacity": after.layout().member(node).map(|member| member.capacity),
@@ -218,7 +225,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     let is_forced = !orders.gone.is_empty()
         || orders.nodes.values().any(|order| *order == Order::ForceLeave)
         || after.layout().lost().iter().any(|&node| has_only_copy(node, before.history()));
-    let short = ranges(|slot| look.copies(slot) < after.replicas(slot).len());
+    let short = ranges(|slot| look.copies(slot).min(up(after.replicas(slot))) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,
         "replicas_before": before.layout().copies(),
@@ -233,6 +240,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "slots_without_majority": count(&|slot| 2 * up(holders(slot)) <= holders(slot).len()),
         "slots_failing": orders.gone.is_empty().then(|| Outage::of(look).without_majority),
         "slots_without_replica": count(&|slot| up(holders(slot)) == 0),
+        "slots_losing_a_zone": count(&|slot| zones(after, slot) < zones(before, slot).min(after.layout().copies())),
         "forced": is_forced,
         "added": ordered(false),
         "removed": ([ordered(true), names(&orders.gone)].concat()),

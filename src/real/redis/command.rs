@@ -25,7 +25,7 @@ use std::sync::Mutex;
 
 use tracing::warn;
 
-use crate::base::limits::VALUE_MAX;
+use crate::base::limits::{SIBLINGS_BYTES_MAX, VALUE_MAX};
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::refused;
 use crate::real::redis::keys::Touch;
@@ -36,9 +36,9 @@ use crate::real::redis::word::{quoted, quoted_key, shortened, upper};
 use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
 
-/// The maximum length of an argument, in bytes. It is above the limits for values and context tokens, so that those can
-/// have their own errors.
-const ARGUMENT_MAX: usize = VALUE_MAX + (64 << 10);
+/// The maximum length of an argument, in bytes. It is above the limits for values, context tokens and the payloads of
+/// `RESTORE`, so that those can have their own errors.
+const ARGUMENT_MAX: usize = SIBLINGS_BYTES_MAX + (64 << 10);
 
 /// Returns the action for `args`, which contains the command name and arguments. If `user` may not run the command, the
 /// action is an error reply. `strong` contains the strong-key prefixes.

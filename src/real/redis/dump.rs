@@ -12,7 +12,7 @@ use crc::{CRC_64_REDIS, Crc};
 
 use crate::base::bytes::Bytes;
 use crate::causal::types::part::OVERHEAD;
-use crate::causal::types::view::Leaf;
+use crate::causal::types::view::{Leaf, integer};
 use crate::real::redis::held::{Content, text_of};
 use input::{Flaw, Input, Strings};
 
@@ -25,6 +25,8 @@ const HASH_LISTPACK: u8 = 16;
 const SET_LISTPACK: u8 = 20;
 /// The version of Redis 2.6, which introduced `RESTORE`. Every later server accepts it.
 const VERSION: u16 = 6;
+/// The length of the longest integer, `i64::MIN`.
+const DIGITS_MAX: usize = 20;
 
 static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
 
@@ -97,9 +99,21 @@ fn set(strings: impl Strings, max: usize) -> Result<Content, Flaw> {
     Ok(Content::Set(elements(strings, max)?.into_iter().map(|[member]| member).collect()))
 }
 
+/// Returns a hash. If it is too large as text, its integers become counters, whose digits take up no room. Otherwise,
+/// a large hash of counters could be dumped but not restored.
 fn hash(strings: impl Strings, max: usize) -> Result<Content, Flaw> {
-    let fields = elements(strings, max)?.into_iter().map(|[name, value]| (name, Leaf::Register(value)));
-    Ok(Content::Map(fields.collect()))
+    let fields = elements(strings, max + max / OVERHEAD * DIGITS_MAX)?;
+    let mut size: usize = fields.iter().map(|[name, value]| OVERHEAD + name.len() + value.len()).sum();
+    let is_large = size > max;
+    let leaf = |[name, value]: [Bytes; 2]| match integer(&value).filter(|_| is_large) {
+        Some(number) => {
+            size -= value.len();
+            (name, Leaf::Counter(number))
+        }
+        None => (name, Leaf::Register(value)),
+    };
+    let fields = fields.into_iter().map(leaf).collect();
+    if size <= max { Ok(Content::Map(fields)) } else { Err(Flaw::TooLarge) }
 }
 
 /// Groups strings into elements and sorts those. The first string of an element is its name, which must be unique.

@@ -41,10 +41,8 @@ impl Overwrite {
         if next.values().any(is_long) {
             return Err(Rejection::ValueLength { max: value_max as u32 });
         }
-        // Each old counter leaves a record behind.
-        let records: usize = old.values().filter(|it| it.counts()).map(|it| weight([it]) + OVERHEAD).sum();
         let size = weight(next.values());
-        if size > max || records + size > (2 * max).min(SIBLINGS_BYTES_MAX) {
+        if size > max || records(&old, &next) + size > (2 * max).min(SIBLINGS_BYTES_MAX) {
             return Err(Rejection::Large { max: max as u32 });
         }
         let old = if is_alike { old } else { Elements::new() };
@@ -95,6 +93,14 @@ fn assign_counters(counted: Elements, max: usize) -> Elements {
     }
     let counters = counted.values().filter(|edit| edit.counts());
     if weight(assigned.values().chain(counters)) <= max { assigned } else { counted }
+}
+
+/// Returns the weight of the records that the old counters leave behind. Records count only beside a counter, so they
+/// weigh nothing if the removals leave no counter and `next` adds none.
+fn records(old: &Elements, next: &Elements) -> usize {
+    let has_counters =
+        next.iter().any(|(name, edit)| edit.counts() || old.get(name).is_some_and(Edit::counts));
+    old.values().filter(|edit| has_counters && edit.counts()).map(|edit| weight([edit]) + OVERHEAD).sum()
 }
 
 /// Returns the edits for the new members and fields. Counters are left out, because rewriting one leaves a record.

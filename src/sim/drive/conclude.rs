@@ -15,6 +15,7 @@ use crate::sim::judge::footprint;
 use crate::sim::judge::probe::{probe, was_short};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
+use crate::sim::world::fault::FaultKind;
 use crate::sim::world::operation::Class;
 
 /// A verdict, the reasons for it, and the result of each check.
@@ -48,14 +49,14 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     if let Stop::Budget | Stop::Unsafe = stop {
         return cut_short(simulation);
     }
-    let (probe, history) = (probe(world), judge.history(world));
+    let (probe, history, cluster) = (probe(world), judge.history(world), scenario.nodes[0].cluster);
     let mut checks = check::safety(scenario, &history, &probe, judge.violations(), judge.ghost());
     checks.extend(judge.node_checks());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
     checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
     checks.push(check::handoff::check(world, &history, judge.ghost()));
     checks.extend(check::listing::check(world, judge.ghost()));
-    checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, &history));
+    checks.extend(expect::promises(&scenario.expect, cluster, &history, scenario.clients_stop()));
     checks.extend(judge.cost().check(world));
     checks.extend(expect::absent(&scenario.expect, world.facts(), world.excesses()));
     checks.extend(expect::deadlines(&scenario.expect, |fact| world.first(fact)));
@@ -71,11 +72,10 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     // Damage caused by a fault must be repaired in time. If no fault caused damage, the disks must be intact.
     let storage = check::storage::check(world.hosts().iter().map(|host| &host.disk));
     if judge.ghost().is_quiet() { &mut checks } else { &mut recovery }.push(storage);
-    recovery.extend(
-        scenario.expect.news_rounds.map(|rounds| {
-            check::membership::check(judge.membership(), rounds, scenario.nodes[0].gossip_every)
-        }),
-    );
+    if let Some(rounds) = scenario.expect.news_rounds {
+        let check = check::membership::check(judge.membership(), rounds, scenario.nodes[0].gossip_every);
+        if is_unmeasured(&check) { &mut checks } else { &mut recovery }.push(check);
+    }
     if let Stop::Recovered(of_copies) = stop {
         checks.push(check::indexes::check(world.hosts()));
         for check in of_copies {
@@ -87,7 +87,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     let mut unrecovered = failed(&recovery);
     let is_stuck = matches!(stop, Stop::Stuck) || !unrecovered.is_empty();
     checks.extend(recovery);
-    let shown = expect::demonstrations(&scenario.expect, scenario.nodes[0].cluster, &history);
+    let shown = expect::demonstrations(&scenario.expect, cluster, &history);
     let mut vacuous = vacuous(world);
     vacuous.extend(missed_changes(world, judge.changes()));
     vacuous.extend(failed(&shown));
@@ -192,6 +192,8 @@ fn vacuous(world: &World) -> Vec<String> {
     if is_idle && !scenario.expect.idle {
         reasons.push("no operation succeeded".into());
     }
+    let unstarted = world.first_unstarted().filter(|_| !scenario.expect.idle);
+    reasons.extend(unstarted.map(|at| format!("the operation listed for {at} never started")));
     reasons
 }
 
@@ -201,6 +203,8 @@ fn missed_changes(world: &World, changes: &Changes) -> Vec<String> {
     if changes.layouts_max < expect.layouts {
         reasons.push(format!("no node had {} layouts in force", expect.layouts));
     }
+    let is_absent = |&&kind: &&FaultKind| world.faults().iter().all(|fault| fault.action.kind() != kind);
+    reasons.extend(expect.during_change.iter().filter(is_absent).map(|kind| format!("there was no {kind}")));
     for (fault, effect) in world.faults().iter().zip(world.effects()) {
         let kind = fault.action.kind();
         if let Some(began) = effect.began.filter(|&began| !changes.covers(began))

@@ -26,6 +26,8 @@ const WITHIN: Duration = Duration::from_secs(300);
 const ROUNDS: (u64, u64) = (8, 32);
 /// The most events to wait for. A storm can all but stop virtual time.
 const EVENTS_MAX: u64 = 2_000_000;
+/// No node is stopped if it would take more gossip rounds than this to suspect it.
+const SUSPICION_ROUNDS_MAX: u64 = 1_000;
 /// Larger clusters are exempt, because their gossip is too slow to simulate.
 const NODES_MAX: usize = 32;
 
@@ -69,6 +71,10 @@ fn period(scenario: &Scenario) -> Duration {
 /// Stops one node, or all but one, without closing any connections. Returns an error that outlasts the news of this.
 fn kill(simulation: &mut Simulation) -> Option<Finding> {
     let world = &mut simulation.world;
+    let config = &world.scenario().nodes[0];
+    if config.suspect_after > config.gossip_every.saturating_mul(SUSPICION_ROUNDS_MAX) {
+        return None;
+    }
     let (hosts, chance) = (world.hosts().len(), mix(world.seed(), 0) as usize);
     let (chosen, survives) = (chance / 2 % hosts, chance.is_multiple_of(2));
     let victims: Vec<usize> = (0..hosts).filter(|&host| (host == chosen) != survives).collect();

@@ -49,6 +49,7 @@ fn serve(simulation: &mut Simulation) -> Check {
         false => (0..simulation.world.hosts().len()).take(NODES_MAX).collect(),
     };
     let strong = simulation.world.scenario().nodes[0].strong.clone();
+    let has_only_strong_keys = strong.cover(b"k");
     let registers = last_registers(simulation.world.history());
     let plan = ClientPlan { strong, ..plan(&nodes, began) };
     simulation.world.employ(plan.clone());
@@ -64,10 +65,10 @@ fn serve(simulation: &mut Simulation) -> Check {
         simulation.run_until(until);
         unserved = nodes.iter().flat_map(|&node| [(node, false), (node, true)]).collect();
         for operation in simulation.world.history()[earlier..].iter().filter(|one| one.class() == Class::Ok) {
-            match operation.is_strong {
-                true => changed.insert(operation.key.clone()),
-                false => unserved.remove(&(operation.node as usize - 1, operation.is_write())),
-            };
+            changed.extend(registers.contains(&operation.key).then(|| operation.key.clone()));
+            if !operation.is_strong || has_only_strong_keys {
+                unserved.remove(&(operation.node as usize - 1, operation.is_write()));
+            }
         }
         if unserved.is_empty() && changed.len() >= registers.len() {
             break;
@@ -77,13 +78,13 @@ fn serve(simulation: &mut Simulation) -> Check {
     for (node, is_write) in unserved {
         let what = if is_write { "write" } else { "read" };
         let has_failed = |one: &&Operation| {
-            (one.node as usize, one.is_write(), one.is_strong) == (node + 1, is_write, false)
+            (one.node as usize, one.is_write(), one.is_strong) == (node + 1, is_write, has_only_strong_keys)
         };
         let last = last_result(simulation.world.history()[earlier..].iter().filter(has_failed));
         let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
-    let tried = simulation.world.history()[earlier..].iter().filter(|operation| operation.is_strong);
+    let tried = simulation.world.history()[earlier..].iter().filter(|it| registers.contains(&it.key));
     for key in tried.clone().map(|operation| &operation.key).collect::<SortedSet<_>>() {
         if !changed.contains(key) {
             let last = last_result(tried.clone().filter(|operation| operation.key == *key));

@@ -56,15 +56,15 @@ fn last_read(expect: &Expect, history: &[Operation]) -> Check {
     findings.conclude("last-read", format!("{} keys, each with the expected values", expect.last_read.len()))
 }
 
-/// Checks the promises that can be judged from the history alone.
-pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> Vec<Check> {
+/// Checks the promises that can be judged from the history of clients that were active until `stop`.
+pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation], stop: Instant) -> Vec<Check> {
     let mut checks = Vec::new();
     if let Some(limit) = expect.availability {
         checks.push(available(limit, history));
     }
     checks.extend(expect.served.as_ref().map(|wanted| served(wanted, history)));
     checks.extend((!expect.last_read.is_empty()).then(|| last_read(expect, history)));
-    checks.extend(expect.throughput.map(|least| throughput(least, history)));
+    checks.extend(expect.throughput.map(|least| throughput(least, history, stop)));
     if !expect.latency.is_empty() {
         let mut findings = Findings::default();
         for (kind, limits) in &expect.latency {
@@ -85,7 +85,10 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
         checks.push(findings.conclude("staleness", format!("{} reads as fresh as expected", time.count())));
     }
     checks.extend(expect.holds.iter().map(|&guarantee| {
-        let judged = guarantee::judge(guarantee, cluster, history);
+        let mut judged = guarantee::judge(guarantee, cluster, history);
+        if judged.held == Held::Undecided {
+            judged.check.findings.iter_mut().for_each(|finding| finding.kind = NOT_MEASURED);
+        }
         let detail = format!("{}: {}", judged.held, judged.check.detail);
         Check { ok: judged.held == Held::Holds, detail, ..judged.check }
     }));
@@ -248,10 +251,11 @@ pub fn is_served(result: &End) -> bool {
         )
 }
 
-fn throughput(least: Ppm, history: &[Operation]) -> Check {
+fn throughput(least: Ppm, history: &[Operation], stop: Instant) -> Check {
     let mut findings = Findings::default();
-    let Some(slowest) = stats::slowest_second(history) else {
-        findings.add(|| Finding::new(NOT_MEASURED, "no full second was measured".into()));
+    let Some(slowest) = stats::slowest_second(history, stop).filter(|slowest| slowest.usual > 0) else {
+        let text = "no operation succeeded in most of the full seconds, so there is no usual throughput";
+        findings.add(|| Finding::new(NOT_MEASURED, text.into()));
         return findings.conclude("throughput", String::new());
     };
     let SlowestSecond { from, succeeded, usual } = slowest;
@@ -295,7 +299,7 @@ mod tests {
 
     fn failed(expect: Expect) -> Vec<String> {
         let history = history();
-        let kept = promises(&expect, CLUSTER, &history);
+        let kept = promises(&expect, CLUSTER, &history, Instant(u64::MAX));
         let shown = demonstrations(&expect, CLUSTER, &history);
         assert!(!kept.is_empty() || !shown.is_empty(), "nothing was checked");
         let all = kept.into_iter().chain(shown);
@@ -360,14 +364,25 @@ mod tests {
         for (second, count) in [(0, 9), (1, 4), (2, 2), (3, 4), (4, 1)] {
             for _ in 0..count {
                 sample.write(Kind::Put, None);
-                sample.history.last_mut().expect("just written").start = Instant(second * 1_000_000_000 + 5);
+                let written = sample.history.last_mut().expect("just written");
+                written.start = Instant(second * 1_000_000_000 + 5);
+                written.end = Some(written.start);
             }
         }
-        let check = |least| super::throughput(Ppm(least), &sample.history);
+        let check = |least| super::throughput(Ppm(least), &sample.history, Instant(u64::MAX));
         assert!(check(500_000).ok && !check(500_001).ok);
         let detail = "2 operations succeeded in the second starting at 2s (usually 4): less than 60%";
         assert!(check(600_000).detail.contains(detail), "{}", check(600_000).detail);
-        assert!(!super::throughput(Ppm(1), &sample.history[..1]).ok, "a run with no full second should fail");
+        // The last operation now waits until the clients stop.
+        sample.history.last_mut().expect("there are operations").end = None;
+        let finding = |seconds: u64| {
+            let check = super::throughput(Ppm(1), &sample.history, Instant(seconds * 1_000_000_000));
+            check.findings.first().map(|finding| finding.kind)
+        };
+        assert_eq!(
+            [1, 5, 6, 60].map(finding),
+            [Some(NOT_MEASURED), None, Some("too-low"), Some(NOT_MEASURED)]
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::base::limits::SLOTS;
 use crate::base::time::{Now, WallTime};
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
-use crate::member::gossip::SweepProgress;
+use crate::member::gossip::{Join, SweepProgress};
 use crate::node::Node;
 use crate::node::cluster::plan::Orders;
 use crate::node::errand::Errand;
@@ -208,6 +208,12 @@ pub trait Inspect {
     /// Returns whether this node's newest layout lists the node.
     fn is_member(&self) -> bool {
         self.placement().is_some_and(|placement| placement.layout().member(self.id()).is_some())
+    }
+
+    /// Returns whether the members should admit this node without an order.
+    fn awaits_admission(&self) -> bool {
+        let look = self.node().look();
+        !self.is_member() && !look.has_left() && look.config().join == Join::Auto
     }
 
     /// Returns whether this node has left the cluster and still has its data.

@@ -109,7 +109,7 @@ fn clients(plan: &ClientPlan) -> [String; 2] {
     };
     let pace = match plan.pace {
         Pace::Closed { min, max } => format!("thinking {min} to {max}"),
-        Pace::Open { every } => format!("one request every {every} on average"),
+        Pace::Open { every, .. } => format!("one request every {every} on average"),
     };
     let sizes = if plan.value_choice == Choice::Uniform { "" } else { " by Zipf's law" };
     let coordinators = match plan.coordinators {

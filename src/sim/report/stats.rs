@@ -69,11 +69,11 @@ impl SlowestSecond {
 }
 
 /// Returns the full second in which the fewest successful operations started, or `None` if the history spans less than
-/// a second.
-pub fn slowest_second(history: &[Operation]) -> Option<SlowestSecond> {
+/// a second. The seconds that clients spend waiting count too, until they `stop`.
+pub fn slowest_second(history: &[Operation], stop: Instant) -> Option<SlowestSecond> {
     const SECOND: u64 = 1_000_000_000;
-    let starts = || history.iter().map(|operation| operation.start.0);
-    let (first, end) = (starts().min()?.div_ceil(SECOND), starts().max()? / SECOND);
+    let first = history.iter().map(|operation| operation.start.0).min()?.div_ceil(SECOND);
+    let end = history.iter().map(|operation| operation.end.unwrap_or(stop).min(stop).0).max()? / SECOND;
     let mut counts: SortedMap<u64, u64> = (first..end).map(|second| (second, 0)).collect();
     for operation in history.iter().filter(|operation| operation.class() == Class::Ok) {
         if let Some(count) = counts.get_mut(&(operation.start.0 / SECOND)) {

@@ -59,7 +59,7 @@ fn axis(wanted: usize, width: usize) -> usize {
 /// Describes what happened during the first partition specified in the scenario.
 fn partition(world: &World) -> Option<String> {
     let mut story = Partition::of(world)?.story;
-    if let Some(slowest) = stats::slowest_second(world.history()) {
+    if let Some(slowest) = stats::slowest_second(world.history(), world.scenario().clients_stop()) {
         let (percent, from) = (slowest.percent(), slowest.from);
         story.push_str(&format!(" The slowest second, from {from}, had {percent}% of the usual throughput."));
     }

@@ -297,7 +297,7 @@ fn pace(group: &Group, count: u32) -> Checked<Pace> {
     }
     let rate = within("rate", &group.rate, 1, 1, RATE_MAX)?;
     let every = Duration::from_secs(1).saturating_mul(count.into()).divided(rate.into());
-    Ok(Pace::Open { every })
+    Ok(Pace::Open { every, catches_up: true })
 }
 
 fn choice(choice: &Option<Spanned<Choice>>, keys: u64) -> Checked<plan::Choice> {

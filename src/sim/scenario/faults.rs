@@ -153,6 +153,7 @@ impl Stage<'_> {
         match fault {
             Typed::Delay(it) => {
                 let (min, max) = between("by", &Some(it.by), (Duration::ZERO, Duration::ZERO))?;
+                positive(max, &it.at)?;
                 self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], LinkFault::Delay { min, max })
             }
             Typed::Loss(it) => self.on_links(
@@ -180,7 +181,8 @@ impl Stage<'_> {
                 LinkFault::Corruption(share(&it.share)?),
             ),
             Typed::Reordering(it) => {
-                let what = LinkFault::Reordering { share: share(&it.share)?, by: value(&it.by) };
+                let what =
+                    LinkFault::Reordering { share: share(&it.share)?, by: positive(value(&it.by), &it.by)? };
                 self.on_links(&it.at, &it.lasts, [&it.from, &it.to, &it.only], what)
             }
             Typed::Bandwidth(it) => {
@@ -260,7 +262,10 @@ impl Stage<'_> {
     /// Expands a `rolling` entry into faults that crash or stop several nodes in turn.
     fn rolling(&self, it: &Rolling) -> Checked<Vec<Fault>> {
         let nodes = self.names(&it.nodes)?;
-        let (every, lasts) = (value(&it.every), Some(value(&it.lasts)));
+        if nodes.is_empty() {
+            return refuse(it.at.span(), "this fault lists no nodes".into(), "one or more nodes");
+        }
+        let (every, lasts) = (value(&it.every), Some(positive(value(&it.lasts), &it.lasts)?));
         let clean = it.clean.as_ref().filter(|clean| *clean.get_ref());
         if let Some(spanned) = clean.filter(|_| it.lose.is_some() || it.on.is_some()) {
             let message = "the keys `lose` and `on` do not apply to a clean stop".into();
@@ -569,6 +574,13 @@ pub(super) fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
     let unknown = || format!("unknown random fault kind {}", name.get_ref());
     let allowed = || FaultKind::DRAWN.map(FaultKind::name).join(", ");
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
+}
+
+fn positive(span: Duration, place: &Time) -> Checked<Duration> {
+    if span == Duration::ZERO {
+        return refuse(place.span(), "this fault would have no effect".into(), "a duration of more than 0s");
+    }
+    Ok(span)
 }
 
 fn share(share: &Spanned<As<Ppm>>) -> Checked<Ppm> {

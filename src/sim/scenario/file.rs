@@ -122,6 +122,8 @@ pub(super) struct Run {
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,
+    #[serde(default)]
+    pub legacy: bool,
     pub entropy: Option<As<Hash64>>,
     pub timing: Option<Vec<super::timing::ListedChoice>>,
 }

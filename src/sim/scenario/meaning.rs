@@ -30,6 +30,7 @@ use crate::sim::world::fault::{Action, Fault};
 use crate::sim::world::host::{DiskPlan, HOSTS_MAX};
 use crate::sim::world::link_sets::links_of;
 use crate::sim::world::network::{LinkFault, NetworkPlan, Shape};
+use crate::sim::world::workload::plan::{ClientPlan, Pace};
 
 const HEAL_EVERY: Duration = Duration::from_secs(20);
 const OFFSET_MAX: Duration = Duration::from_secs(365 * 86_400);
@@ -75,7 +76,10 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         entropy: Entropy(file.run.entropy.map(|entropy| entropy.0.0)),
         step: file.cluster.step.as_ref().map(step).transpose()?,
         clocks: clocks(&file.clocks)?,
-        clients: super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,
+        clients: paced(
+            super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,
+            file.run.legacy,
+        ),
         faults: {
             let mut faults = Stage { nodes: &nodes, duration }.faults(file.fault)?;
             faults.extend(link_faults(&file.network, nodes.len())?);
@@ -85,6 +89,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         swarm: swarm(&file.swarm)?,
         adversary: file.adversary.as_ref().map(adversary).transpose()?,
         unrestricted: file.run.unrestricted,
+        legacy: file.run.legacy,
         expect: super::expect::check(file.expect, &Stage { nodes: &nodes, duration })?,
         regression: file.regression.map(regression).transpose()?,
         nodes,
@@ -96,6 +101,15 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         return refuse(first.span(), message, "cleanup, facts, at_least and idle in [expect]");
     }
     Ok(scenario)
+}
+
+fn paced(mut plans: Vec<ClientPlan>, is_legacy: bool) -> Vec<ClientPlan> {
+    for plan in &mut plans {
+        if let Pace::Open { catches_up, .. } = &mut plan.pace {
+            *catches_up = !is_legacy;
+        }
+    }
+    plans
 }
 
 fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
@@ -221,7 +235,9 @@ fn link_faults(network: &file::Network, nodes: usize) -> Checked<Vec<Fault>> {
     if let Some(As(share)) = network.corruption.filter(|share| share.0 > Ppm::NEVER) {
         add(LinkFault::Corruption(share));
     }
-    if let Some(reordering) = network.reordering {
+    if let Some(reordering) =
+        network.reordering.filter(|it| it.share.0 > Ppm::NEVER && it.by.0 > Duration::ZERO)
+    {
         add(LinkFault::Reordering { share: reordering.share.0, by: reordering.by.0 });
     }
     if network.bytes_per_second.is_some() {

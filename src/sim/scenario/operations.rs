@@ -135,5 +135,8 @@ fn written(operation: &Operation, kind: Kind) -> Checked<Option<Bytes>> {
     let size = within("bytes", &operation.bytes, 0, 1, VALUE_DEFAULT_MAX as u32)? as usize;
     let mut value = text.clone().into_bytes();
     value.resize(size.max(value.len()), b'.');
+    if !kind.accepts(&value) {
+        return refuse(spanned.span(), "an increment cannot be padded".into(), "no `bytes`");
+    }
     Ok(Some(value.into()))
 }

@@ -280,6 +280,8 @@ impl Action {
 pub struct Effect {
     pub began: Option<Instant>,
     pub ended: Option<Instant>,
+    /// The boot of the fault's first host when the fault began.
+    pub boot: u32,
     /// When the operator last delivered this fault's order.
     pub ordered: Option<Instant>,
     pub effective: bool,

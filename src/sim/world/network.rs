@@ -93,7 +93,8 @@ struct Cut {
 
 impl Cut {
     fn stops(&self, link: usize, now: Instant) -> bool {
-        let is_on = |flap: Flap| now.since(self.since).0 % (flap.cut.0 + flap.whole.0) < flap.cut.0;
+        let is_on =
+            |flap: Flap| now.since(self.since).0 % flap.cut.0.saturating_add(flap.whole.0) < flap.cut.0;
         self.links[link] && self.flap.is_none_or(is_on)
     }
 }

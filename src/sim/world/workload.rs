@@ -126,8 +126,10 @@ pub struct Client {
     turns: u64,
     /// The client's current node, for clients that switch nodes only on failure.
     home: Option<usize>,
-    /// The time at which the next action is due. In an open loop, the action may start late.
+    /// The time at which the next operation is due. In an open loop, the operation may start late.
     due: Instant,
+    /// In an open loop, the time at which the latest action was due.
+    arrival: Instant,
     /// For sessions: the context of everything the client has seen for each key. For listed operations without
     /// sessions: the context from the last response for each key. Clones of a world share this map (copy-on-write).
     seen: Arc<SortedMap<Bytes, Bytes>>,
@@ -163,6 +165,7 @@ impl Client {
             turns: 0,
             home: None,
             due: plan.start,
+            arrival: plan.start,
             seen: Arc::default(),
             next: None,
             written: Arc::default(),
@@ -181,9 +184,18 @@ impl Client {
                 self.due = plan.script.get(self.place, self.turns).map_or(plan.stop, |listed| listed.at);
             }
             Pace::Closed { min, max } => self.due = now.max(plan.start) + self.thinking.between(min, max),
-            Pace::Open { every } => self.due += exponential(&mut self.thinking, every),
+            Pace::Open { every, catches_up } => {
+                let previous = if catches_up { self.arrival } else { self.due };
+                self.arrival = previous + exponential(&mut self.thinking, every);
+                self.due = self.arrival;
+            }
         }
         self.due.max(now)
+    }
+
+    /// Returns the first of the client's listed operations that has not started.
+    pub fn next_listed<'a>(&self, plan: &'a ClientPlan) -> Option<&'a Listed> {
+        plan.script.get(self.place, self.turns)
     }
 
     /// Replaces the client's random streams.

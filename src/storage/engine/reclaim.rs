@@ -3,6 +3,7 @@
 use super::Engine;
 use crate::disk::Disk;
 use crate::storage::error::Poisoned;
+use crate::storage::table::filter;
 
 /// A reclamation is worthwhile if recent deletes have made at least one in this many bytes obsolete, and if the store
 /// has at least this fraction of a memtable's size.
@@ -37,10 +38,24 @@ impl Engine {
     }
 
     /// Records that a delete has made `bytes` obsolete. The engine reports the keys that it deletes, but it
-    /// does not read their values. The caller reports the values, including those that it replaces with tombstones.
+    /// does not read their values. The caller reports the values.
     pub fn note_obsolete(&mut self, bytes: usize) {
         self.reclaim.obsolete = self.reclaim.obsolete.saturating_add(bytes as u64);
         self.reclaim.is_owed |= self.headroom.is_short;
+    }
+
+    /// Records that the value of `key` is about to change from `before` to `after` bytes. Only a value that all but
+    /// vanishes counts, because larger writes drive ordinary compactions. Data that enters and leaves the same memtable
+    /// never takes up space in a table.
+    pub fn note_resize(&mut self, key: &[u8], before: usize, after: usize) {
+        let added = &mut self.reclaim.added;
+        *added = added.saturating_add(after.saturating_sub(before));
+        if after < before.div_ceil(ONE_IN as usize) {
+            let is_recent = self.active.get(key, filter::hash(key)).is_some();
+            let transient = if is_recent { (before - after).min(*added) } else { 0 };
+            *added -= transient;
+            self.note_obsolete(before - after - transient);
+        }
     }
 
     /// Schedules a reclamation if it is worthwhile, and returns true if so. The interval between calls limits how

@@ -60,15 +60,29 @@ impl Engine {
         disk: &mut dyn Disk,
         each: Visitor,
     ) -> Result<(), ReadError> {
+        self.visit_all(from, to, on_damage, disk, &mut |key, value| {
+            value.is_none_or(|value| each(key, value))
+        })
+    }
+
+    /// Like [`Engine::visit`], but also shows the deletions that await compaction. There can be millions in a row, so a
+    /// caller has to count them in order to limit its work.
+    pub fn visit_all(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        on_damage: OnDamage,
+        disk: &mut dyn Disk,
+        each: EntryVisitor,
+    ) -> Result<(), ReadError> {
         if on_damage == OnDamage::Fail {
-            return self
-                .visit_entries(from, to, disk, &mut |key, value| value.is_none_or(|value| each(key, value)));
+            let walked = self.walk(from, to, (&[], OnDamage::Fail), disk, each);
+            return walked.inspect_err(|error| self.note_damage([*error], disk));
         }
         let mut next = from.to_vec();
         loop {
             let (from, suspects) = (next.clone(), self.suspects(disk));
             let walked = self.walk(&from, to, (&suspects, on_damage), disk, &mut |key, value| {
-                let Some(value) = value else { return true };
                 // Appending a zero byte to a key yields its immediate successor.
                 next.clear();
                 next.extend_from_slice(key);
@@ -83,19 +97,6 @@ impl Engine {
                 ended => return ended,
             }
         }
-    }
-
-    /// Like [`Engine::visit`] with [`OnDamage::Fail`], but also shows the deletions that await compaction. There can be
-    /// millions in a row, so a caller has to count them in order to limit its work.
-    pub fn visit_entries(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        disk: &mut dyn Disk,
-        each: EntryVisitor,
-    ) -> Result<(), ReadError> {
-        self.walk(from, to, (&[], OnDamage::Fail), disk, each)
-            .inspect_err(|error| self.note_damage([*error], disk))
     }
 
     /// Scans the store, skipping the damaged blocks of the tables in `around`.

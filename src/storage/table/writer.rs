@@ -13,7 +13,9 @@ use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta,
 /// The block size doubles each time the index grows by this many bytes. An index is read and cached in one piece, so it
 /// must stay small even for a large table with long keys.
 const INDEX_STEP: usize = 1 << 20;
-/// The maximum target size of a block after doubling, in bytes.
+/// The index holds one whole key per block, so blocks grow in proportion to keys that are longer than this.
+const KEY_STEP: usize = 64;
+/// The maximum target size of a grown block, in bytes.
 const GROWN_BLOCK_MAX: usize = 4 << 20;
 /// A table with at least this many bytes of data gets a stricter filter. Only level 0 has tables of this size. Nearly
 /// every lookup has to check all their filters, and there are so few of these tables that the extra bits take little
@@ -79,7 +81,8 @@ impl Writer {
         self.block.push(key, value);
         self.hashes.push(filter::hash(key));
         self.deletes += u64::from(value.is_none());
-        let factor = 2usize.saturating_pow((self.index.len() / INDEX_STEP) as u32);
+        let doubled = 2usize.saturating_pow((self.index.len() / INDEX_STEP) as u32);
+        let factor = doubled.saturating_mul((key.len() / KEY_STEP).max(1));
         let target = (self.block_bytes as usize).saturating_mul(factor).min(GROWN_BLOCK_MAX);
         if self.block.len() >= target { self.finish_block(disk) } else { Ok(()) }
     }

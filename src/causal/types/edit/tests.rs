@@ -380,7 +380,41 @@ fn replicas(acts: &[Act]) -> [Siblings; 3] {
     replicas
 }
 
+/// Returns the edits of a long request for either a hash or a set. They leave most of its elements alone.
+fn long_request() -> impl Strategy<Value = Vec<Edit>> {
+    let of_member = |(member, adds): (&str, bool)| Edit {
+        field: None,
+        update: if adds { Update::Add(member.into()) } else { Update::TakeOut(member.into()) },
+    };
+    let members = (proptest::sample::select(&["a", "b"][..]), any::<bool>()).prop_map(of_member);
+    let fields = edits().prop_filter("one field stays", |edit| edit.field != Some("r".into()));
+    prop_oneof![
+        proptest::collection::vec(members, LONG_REQUEST),
+        proptest::collection::vec(
+            fields.prop_filter("one type", |it| it.field != Some("any".into())),
+            LONG_REQUEST
+        ),
+    ]
+}
+
 proptest! {
+    #[test]
+    fn a_long_request_has_the_same_effect_as_its_edits_one_by_one(
+        acts in acts(),
+        is_set: bool,
+        request in long_request(),
+    ) {
+        let [mut whole, ..] = replicas(if is_set { &[] } else { &acts });
+        for member in ["c", "a", "d"].into_iter().filter(|_| is_set) {
+            edit(&mut whole, by(2), &top(Update::Add(member.into())));
+        }
+        let mut stepwise = whole.clone();
+        let results = request.chunks(1).map(|edit| stepwise.edit(by(1), edit).map(|edited| edited.dot));
+        let expected = results.reduce(Result::and).expect("the request has edits");
+        prop_assert_eq!(whole.edit(by(1), &request).map(|edited| edited.dot), expected);
+        prop_assert!(expected.is_err() || whole == stepwise);
+    }
+
     #[test]
     fn merge_is_commutative_associative_and_idempotent(acts in acts()) {
         let [a, b, c] = replicas(&acts);

@@ -67,25 +67,25 @@ pub fn check_bounds(siblings: &Siblings, tolerated: Tolerance, ctx: &Context) ->
 
 /// Returns whether a key is within the size limit `max`. The record of a deleted counter is larger than the counter was
 /// and stays until a sweep. Only counters lead to further records, so a key without any need not count its records.
+/// An expiry time never counts, because clients cannot allow for it: removing one leaves a part too.
 fn fits(siblings: &Siblings, max: usize) -> bool {
     let (bytes, parts) = (siblings.value_bytes(), siblings.parts());
     let has_counters = parts.iter().any(|part| matches!(part.content, PartContent::Counted(_)));
-    let records = parts.iter().filter(|part| !has_counters && part.is_record());
-    let free: usize = records.map(TypedPart::weight).sum();
+    let uncounted = parts.iter().filter(|part| !part.is_typed() || !has_counters && part.is_record());
+    let free: usize = uncounted.map(TypedPart::weight).sum();
     let room = max + (bookkeeping(parts) - free).min((COPIES - 1) * max);
     bytes - free <= room.min(SIBLINGS_BYTES_MAX) && bytes <= SIBLINGS_MERGED_BYTES_MAX
 }
 
-/// Returns the weight of the parts that have room of their own: records, and an element's parts beyond its first.
-/// Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail over.
-/// Likewise, a set would be full at a third of its limit if three coordinators added the same members concurrently.
+/// Returns the weight of the parts that have room of their own: records, expiry times, and an element's parts beyond
+/// its first. Otherwise, a deleted hash of counters would block its key until a sweep, and a large one could not fail
+/// over. Likewise, a set would be full at a third of its limit if three coordinators added the same members at once.
 fn bookkeeping(parts: &[TypedPart]) -> usize {
     let mut elements = SortedSet::new();
     let extra = parts.iter().filter(|part| match &part.content {
-        PartContent::Cleared(_) => true,
+        PartContent::Cleared(_) | PartContent::Expires(_) => true,
         PartContent::Counted(_) | PartContent::Assigned(_) => !elements.insert((&part.field, None)),
         PartContent::Member(member) => !elements.insert((&part.field, Some(member))),
-        PartContent::Expires(_) => false,
     });
     extra.map(TypedPart::weight).sum()
 }

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::sorted::SortedMap;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::types::edit::Edit;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -22,6 +22,8 @@ use crate::node::request::{Command, Request};
 /// Edits are parked only if those in flight add up to this multiple of `limits.grouped_bytes`. Waiting can cost a round
 /// trip, which smaller amounts do not justify.
 const IN_FLIGHT_FACTOR: usize = 64;
+/// The shortest time for which an overdue edit is postponed.
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// The large keys that are being edited.
 #[derive(Clone, Debug, Default, Hash)]
@@ -37,6 +39,8 @@ struct Edits {
     active: Vec<OpId>,
     /// The parked edits, oldest first. Those behind the first may have left already.
     parked: VecDeque<OpId>,
+    /// When an overdue edit last went ahead although there was no room for it.
+    overtaken: Option<Instant>,
 }
 
 impl Edits {
@@ -68,12 +72,7 @@ impl Groups {
             edits.bytes = bytes;
             edits.active.push(op);
         } else {
-            all.push(Edits {
-                consistency: *consistency,
-                bytes,
-                active: [op].into(),
-                parked: VecDeque::new(),
-            });
+            all.push(Edits { consistency: *consistency, bytes, active: [op].into(), ..Edits::default() });
         }
     }
 
@@ -93,14 +92,16 @@ impl Groups {
         self.0.get(key)?.iter().find(|edits| edits.are_like(consistency))
     }
 
-    /// Returns whether an overdue edit should stay parked, because it can share an open query. Otherwise, each edit
-    /// would fetch and write the whole key by itself after a stall.
-    pub fn awaits_query(&self, edit: &Question, questions: &Questions, ctx: &Context) -> bool {
-        self.get(&edit.request.key, &edit.consistency).is_some_and(|edits| {
-            edit.is_parked
-                && edits.is_full(ctx)
-                && edits.active.iter().any(|&op| op > edit.op && questions.has(op))
-        })
+    /// Decides for how long an overdue edit stays parked, if at all. It waits for an open query that it can share;
+    /// otherwise, each edit would fetch and write the whole key by itself after a stall. It also waits for a later step
+    /// if another one has just gone ahead: a whole burst is overdue at once, and would freeze the node.
+    pub fn postpone(&mut self, edit: &Question, questions: &Questions, ctx: &Context) -> Option<Duration> {
+        let edits = self.0.get_mut(&edit.request.key)?.iter_mut().find(|it| it.are_like(&edit.consistency));
+        let edits = edits.filter(|edits| edit.is_parked && edits.is_full(ctx))?;
+        if edits.active.iter().any(|&op| op > edit.op && questions.has(op)) {
+            return Some(edit.consistency.timeout.divided(16).max(PAUSE));
+        }
+        (edits.overtaken.replace(ctx.now.mono) == Some(ctx.now.mono)).then_some(PAUSE)
     }
 
     /// Tells the next parked edits that the `leader`'s `query` covers them. Those that do not join its write, for

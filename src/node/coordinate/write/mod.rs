@@ -27,7 +27,6 @@ use crate::base::id::{ClusterId, NodeId, OpId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted_queue::SortedQueue;
-use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -460,9 +459,13 @@ impl Writes {
         self.open.get(&op).is_some_and(|write| write.tally.needs_intact_replicas())
     }
 
-    /// Handles an acknowledgement that does not count, because a replica has sent it without the layout.
-    pub fn on_premature(&mut self, op: OpId, node: NodeId, ctx: &mut Context) {
-        self.open.get_mut(&op).into_iter().for_each(|write| write.resend_once(op, node, ctx));
+    /// Handles an acknowledgement that does not count, because a replica has sent it without the layout. The data
+    /// that it reports is real, however.
+    pub fn on_premature(&mut self, op: OpId, node: NodeId, beside: Option<&Siblings>, ctx: &mut Context) {
+        if let Some(write) = self.open.get_mut(&op) {
+            write.note_beside(beside);
+            write.resend_once(op, node, ctx);
+        }
     }
 
     /// Records that a stand-in has stored or refused its hint.
@@ -522,9 +525,9 @@ impl Writes {
     /// Handles a query that is taking longer than usual. Returns the write if it must be routed again.
     pub fn hurry_query(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) -> Option<HandedBack> {
         if let Some(edit) = self.questions.get(op)
-            && self.groups.awaits_query(edit, &self.questions, ctx)
+            && let Some(delay) = self.groups.postpone(edit, &self.questions, ctx)
         {
-            self.questions.wake(op, edit.consistency.timeout.divided(16).max(Duration::from_millis(1)), ctx);
+            self.questions.wake(op, delay, ctx);
             return None;
         }
         let ended = self.questions.hurry(op, replica, ctx)?;

@@ -14,7 +14,7 @@ use crate::node::replica::store::Store;
 use crate::repair::merkle::{LEAVES, leaf_of};
 use crate::repair::page::{Listing, Span};
 use crate::ring::token::slot_of;
-use crate::storage::{ReadError, ScanSize};
+use crate::storage::{OnDamage, ReadError, ScanSize};
 
 /// A scan drops a leaf that has more than this many queued pages, because the peer is unlikely to request them.
 const PAGES_MAX: usize = 4;
@@ -136,7 +136,7 @@ impl SlotScan {
         self.next = None;
         let to = keyspace::slot_range(self.slot).1;
         let mut deletions = 0;
-        store.engine.visit_entries(&from, &to, disk, &mut |engine_key, value| {
+        store.engine.visit_all(&from, &to, OnDamage::Fail, disk, &mut |engine_key, value| {
             let Some(value) = value else {
                 deletions += 1;
                 return true;

@@ -16,7 +16,9 @@ pub const ANSWER: &str = "No update is lost. The replies are exact while one rep
                           key. During a fault or a layout change, or if `W` is zoned or less than a majority, clients \
                           can get the same number or skip one. An increment that races with `DEL` or `SET` may be \
                           deleted although its reply counts from the new value, and a reply can miss a `SET` that has \
-                          not reached that replica yet. Keys that begin with `strong:` are always exact.";
+                          not reached that replica yet. If concurrent increments add up to more than 64 bits can \
+                          hold, the counter shows the nearest limit. Keys that begin with `strong:` are always \
+                          exact.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INCR", 2, "write denyoom fast", ONE, |args| Ok(count(args[0], 1))).but(ANSWER),

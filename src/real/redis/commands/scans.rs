@@ -37,7 +37,9 @@ pub const TABLE: &[Spec] = &[
     Spec::new("KEYS", 2, "readonly", NONE, keys).but("Lists up to a million keys from the entire cluster."),
     Spec::new("DBSIZE", 1, "readonly", NONE, |_| Ok(dbsize()))
         .but("Counts keys across the entire cluster by listing them, which can be slow."),
-    Spec::new("RANDOMKEY", 1, "readonly", NONE, |_| Ok(randomkey())).but("Not all keys are equally likely."),
+    Spec::new("RANDOMKEY", 1, "readonly", NONE, |_| Ok(randomkey())).but(
+        "Not all keys are equally likely. It slows down if most keys have recently expired or been deleted.",
+    ),
     Spec::new("FLUSHDB", -1, "write", NONE, flush)
         .but("Deletes every key in the cluster, one by one. Keys written in the meantime may survive."),
     Spec::new("FLUSHALL", -1, "write", NONE, flush).but("See `FLUSHDB`."),

@@ -45,6 +45,14 @@ fn decoding_stops_at_the_size_limit() {
 }
 
 #[test]
+fn a_hash_that_is_too_large_as_text_keeps_its_counters() {
+    let hash =
+        Content::Map(vec![("a".into(), Leaf::Counter(i64::MIN)), ("b".into(), Leaf::Register("01".into()))]);
+    let (dumped, size) = (encode(&hash).expect("a Redis value"), 2 * OVERHEAD + 4);
+    assert_eq!([size, size - 1].map(|max| decode(&dumped, max)), [Ok(hash), Err(Flaw::TooLarge)]);
+}
+
+#[test]
 fn empty_repeated_and_surplus_elements_are_malformed() {
     for body in [&[SET, 0][..], &[SET, 2, 0, 0], &[HASH, 2, 0, 0, 0, 1, 1], &[HASH, 1, 0], &[STRING, 0, 0]] {
         assert_eq!(decode(&seal(body.to_vec()), MAX), Err(Flaw::Malformed), "{body:?}");

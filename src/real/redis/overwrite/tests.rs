@@ -118,3 +118,10 @@ fn readers_always_find_the_key_and_the_common_elements() {
         assert_eq!(shown(&key), next);
     }
 }
+
+#[test]
+fn the_records_of_old_counters_need_room_only_beside_a_counter() {
+    let old = hash(0..3000, 16, &Leaf::Counter(1));
+    let fits = |numbers| Overwrite::plan(&old, &hash(numbers, 16, &text("v")), VALUE).is_ok();
+    assert_eq!([fits(3000..4200), fits(2999..4200)], [true, false]);
+}

@@ -49,6 +49,14 @@ pub fn plan(reply: &Value) -> String {
     if let Some(full) = marked(nodes, "lacks_space") {
         out += &format!("\nWARNING: the change cannot finish until there is free disk space on {full}");
     }
+    if let Some(down) = marked(nodes, "awaited") {
+        out += &format!("\nWARNING: the change cannot finish without {down}: restart or remove what is down");
+    }
+    if let Some(slots) = reply["slots_losing_a_zone"].as_u64().filter(|&slots| slots > 0) {
+        out += &format!(
+            "\nWARNING: {slots} slots will span fewer zones, so the loss of a zone will affect more keys"
+        );
+    }
     if let Some(leavers) = marked(nodes, "hands_over") {
         out += &format!(
             "\nkeep {leavers} running until the change ends; if a node has just died, --force finishes its removal\n\

@@ -11,6 +11,7 @@ use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use crate::sim::drive::casualty::survivors;
 use crate::sim::judge::ghost::newest_placement;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::addresses::Addressing;
 use crate::sim::world::event::Maintenance;
@@ -55,6 +56,8 @@ impl Chore {
         let restartable = member.filter(|_| has_seeds || stays);
         // A spare may leave at any moment, so the majority must not depend on it.
         let expendable = member.filter(|_| has_seeds && layout.copies() > 1 && members.len() > 2);
+        // The members may be about to admit this node. Replacing it would leave them with a dead member.
+        let is_applicant = |host: usize| hosts[host].node.as_ref().is_some_and(Inspect::awaits_admission);
         let sweeps = (Duration(1)..=INTERVAL_MAX).contains(&config.sweep_every);
         let pause =
             Duration(config.sweep_every.0 + config.exchange_every.min(INTERVAL_MAX).0).saturating_mul(2);
@@ -67,7 +70,7 @@ impl Chore {
                 .map(|host| Chore::Machine(host, Maintenance::Restore)),
             expendable.map(|host| Chore::Machine(host, Maintenance::Wipe)),
             expendable.filter(|_| stays).map(|host| Chore::Machine(host, Maintenance::Replace)),
-            other.filter(|_| has_seeds).map(Chore::Join),
+            other.filter(|&host| has_seeds && !is_applicant(host)).map(Chore::Join),
             member.filter(|_| members.len() > 1).map(Chore::Leave),
             restartable.map(|host| Chore::Capacity(host, capacity)),
             (n != layout.n).then_some(Chore::Replicas(n)),

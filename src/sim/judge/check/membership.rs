@@ -6,7 +6,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::time::Duration;
-use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::check::finding::{Check, Finding, Findings, NOT_MEASURED};
 use crate::sim::judge::membership::Membership;
 
 /// Checks that no undisturbed node was declared down. `within` is the maximum time for news to reach all nodes.
@@ -55,7 +55,7 @@ pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check
         }
     }
     if membership.news().is_empty() {
-        findings.add(|| Finding::new("no-news", "no node failed, so there was no news".into()));
+        findings.add(|| Finding::new(NOT_MEASURED, "no node failed, so there was no news".into()));
     }
     let nodes = membership.nodes();
     let log2 = usize::BITS - nodes.saturating_sub(1).leading_zeros();

@@ -6,7 +6,6 @@ use std::vec::Vec;
 use super::health::Health;
 use super::requests::replica_sets;
 use crate::base::id::{NodeId, Slot};
-use crate::member::gossip::Join;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
@@ -64,11 +63,7 @@ fn unadmitted(node: &Core, health: &Health) -> Option<Finding> {
     let group = health.groups(node.id()).pop()?;
     let running = Vec::from_iter(layout.nodes().filter_map(|it| health.running(it)));
     let can_vote = |it: &&Core| group.contains(&it.id()) && !it.has_unlisted_disk();
-    let is_new = |it: &&Core| {
-        let look = it.node().look();
-        !it.is_member() && !look.has_left() && look.config().join == Join::Auto
-    };
-    let waiting = group.iter().filter_map(|&it| health.running(it)).find(is_new)?.id();
+    let waiting = group.iter().filter_map(|&it| health.running(it)).find(|it| it.awaits_admission())?.id();
     (running.len() > layout.members().len() / 2 && running.iter().all(can_vote)).then(|| {
         Finding::new("not-admitted", format!("a majority can reach {waiting}, but has not admitted it"))
             .on([waiting])

@@ -44,8 +44,9 @@ impl SloppyReads {
         let (key, hosts) = (&node.world.history()[operation].key, node.world.hosts());
         // A timer may start the node's own read in the same step.
         let is_for_client = |&op: &OpId| matches!(node.node.errand(op), Some(Errand::Read(Asker::Client(_))));
-        let mut ops = node.world.observations().iter().filter_map(fetch).map(|it| it.0);
-        let Some(op) = ops.rfind(is_for_client) else { return };
+        let ops = node.world.observations().iter().filter_map(fetch).map(|it| it.0);
+        // It may also resend the requests of an older read.
+        let Some(op) = ops.filter(is_for_client).max() else { return };
         let replicas = node.node.replicas(key);
         let asked = node.world.observations().iter().filter_map(fetch).filter(|it| it.0 == op).map(|it| it.1);
         // Beyond the limit, a node is asked only as a stand-in. The coordinator may have used up one place itself.

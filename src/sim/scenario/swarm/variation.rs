@@ -94,6 +94,7 @@ fn prepare(file: &mut Table, scenario: &Scenario) {
     expect.extend(scenario.expect.cleanup.map(|_| ("cleanup".into(), "600s".into())));
     file.insert("expect".into(), expect.into());
     if let Some(run) = file.get_mut("run").and_then(Value::as_table_mut) {
+        run.remove("legacy");
         run.insert("heal_every".into(), span(Duration::ZERO));
         run.insert("settle".into(), span(scenario.settle.max(Duration::from_secs(600))));
         run.insert("events_max".into(), number(20_000_000));

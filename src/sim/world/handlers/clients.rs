@@ -5,7 +5,7 @@ use std::format;
 use std::sync::Arc;
 
 use crate::base::id::ClientTag;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::node::input::Input;
 use crate::node::request::{Outcome, Rejection};
 use crate::sim::scenario::Scenario;
@@ -37,6 +37,13 @@ impl World {
     /// Returns the plan of the client that has sent `operation`.
     pub fn plan_of(&self, operation: &Operation) -> &ClientPlan {
         &self.scenario.clients[self.clients[operation.client as usize].group]
+    }
+
+    /// Returns the time at which the first listed operation that has not started was due.
+    pub fn first_unstarted(&self) -> Option<Instant> {
+        let listed =
+            self.clients.iter().filter_map(|client| client.next_listed(&self.scenario.clients[client.group]));
+        listed.map(|listed| listed.at).min()
     }
 
     pub(super) fn issue(&mut self, number: u32) {

@@ -13,7 +13,7 @@ use crate::sim::world::disk;
 use crate::sim::world::disk::Unsynced;
 use crate::sim::world::disk::{Asked, DiskFault};
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::Action;
+use crate::sim::world::fault::{Action, Effect, Fault, FaultKind};
 use crate::sim::world::observation::Observation;
 use crate::sim::world::workload::Client;
 
@@ -27,6 +27,7 @@ impl World {
         let faults = self.faults.clone();
         let (fault, now) = (&faults[index], self.now);
         self.effects[index].began = Some(now);
+        self.effects[index].boot = fault.action.hosts()[0].map_or(0, |host| self.hosts[host].boot);
         self.coverage.expire();
         match &fault.action {
             Action::Partition { links, flap, .. } => self.network.cut(index, links, now, *flap),
@@ -231,7 +232,7 @@ impl World {
             | Action::Wipe { node }
             | Action::Replace { node, .. }
             | Action::Restore { node, .. } => {
-                if !refused && !self.hosts[*node].is_up() {
+                if !refused && !self.hosts[*node].is_up() && !self.is_held_down(*node) {
                     self.start(*node);
                 }
             }
@@ -244,6 +245,19 @@ impl World {
             | Action::Commit { .. }
             | Action::Replicas { .. } => {}
         }
+    }
+
+    /// Returns whether a fault has stopped `node` since it last started, and has not ended yet.
+    fn is_held_down(&self, node: usize) -> bool {
+        use FaultKind::{Crash, Replace, Restore, Stop, Wipe};
+        let holds = |(fault, effect): (&Fault, &Effect)| {
+            matches!(fault.action.kind(), Crash | Stop | Wipe | Replace | Restore)
+                && fault.action.hosts().contains(&Some(node))
+                && effect.effective
+                && effect.boot == self.hosts[node].boot
+                && effect.ended.is_none()
+        };
+        !self.scenario.legacy && !self.calm && self.faults.iter().zip(&self.effects).any(holds)
     }
 
     /// Starts the calm phase now instead of at its scheduled time: clients stop, all faults end, and all nodes start.

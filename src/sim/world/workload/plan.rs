@@ -57,8 +57,8 @@ pub enum Pace {
     Closed { min: Duration, max: Duration },
     /// An open loop: actions become due independently of responses, following a Poisson process with a mean interval of
     /// `every`. An action that becomes due while another is in progress starts late, and its latency is measured from
-    /// its due time.
-    Open { every: Duration },
+    /// its due time. Unless the client `catches_up`, the later operations of an action restart its schedule.
+    Open { every: Duration, catches_up: bool },
 }
 
 impl Pace {
@@ -66,7 +66,7 @@ impl Pace {
     pub fn mean(self) -> Duration {
         match self {
             Pace::Closed { min, max } => Duration(min.0.midpoint(max.0)),
-            Pace::Open { every } => every,
+            Pace::Open { every, .. } => every,
         }
     }
 }

@@ -244,7 +244,7 @@ fn a_session_sends_its_accumulated_context_for_a_key() {
 #[test]
 fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
     let every = Duration::from_millis(10);
-    let plan = ClientPlan { pace: Pace::Open { every }, ..plan() };
+    let plan = ClientPlan { pace: Pace::Open { every, catches_up: true }, ..plan() };
     let mut client = Client::new(1, 0, 0, &plan, 42);
     let mut at = Instant::ZERO;
     for index in 0..10_000 {
@@ -262,6 +262,18 @@ fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
     assert_eq!(client.next_at(&plan, late), late);
     let operation = client.begin(&plan, 10_000, late);
     assert!(operation.due < late && operation.due > at, "{} {}", operation.due, late);
+}
+
+#[test]
+fn an_action_with_two_operations_does_not_erase_the_backlog_of_an_open_loop() {
+    for catches_up in [false, true] {
+        let plan = ClientPlan { pace: Pace::Open { every: Duration::from_millis(10), catches_up }, ..plan() };
+        let (mut client, late) = (Client::new(1, 0, 0, &plan, 42), Instant::ZERO + Duration::from_secs(5));
+        client.next = Some(Next::first(Kind::Get, "k".into(), None, &[]));
+        assert_eq!(client.next_at(&plan, late), late);
+        client.next = None;
+        assert_eq!(client.next_at(&plan, late) == late, catches_up);
+    }
 }
 
 #[test]

@@ -17,7 +17,9 @@ pub fn comment(original: &Table, variation: &Table) -> String {
     let mut comment = String::from("# This variation differs from the original as follows:\n");
     for (sign, lines, others) in [('-', &before, &after), ('+', &after, &before)] {
         let lines: Vec<&String> = lines.difference(others).collect();
-        comment.extend(lines.iter().take(LINES_MAX).map(|line| format!("#   {sign} {line}\n")));
+        comment.extend(
+            lines.iter().take(LINES_MAX).map(|line| format!("#   {sign} {}\n", line.replace('\n', "\\n"))),
+        );
         if lines.len() > LINES_MAX {
             comment += &format!("#   {sign} and {} more\n", lines.len() - LINES_MAX);
         }
