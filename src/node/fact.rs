@@ -30,6 +30,7 @@ macro_rules! facts {
     };
 }
 
+// New facts go at the end. The simulator's adversary derives its choices from a fact's position.
 facts! {
     /// The founder created the initial layout.
     ClusterFounded = "cluster_founded",
@@ -76,8 +77,6 @@ facts! {
     /// This node's cluster yielded to another cluster with the same name, and the node renumbered the writes in a key
     /// or hint so that none of the other cluster's sweeps would cover them.
     KeyRenumbered = "key_renumbered",
-    /// The storage engine had fallen behind during a renumbering, and the node continued where it had stopped.
-    RenumberingResumed = "renumbering_resumed",
     /// A node with a stale layout sent a request to the wrong replicas and received the newest layout instead of a
     /// reply.
     OutdatedRefused = "outdated_refused",
@@ -446,4 +445,6 @@ facts! {
     HintRecalled = "hint_recalled",
     /// A node found that another program had deleted its log or its identity file.
     FileDeleted = "file_deleted",
+    /// The storage engine had fallen behind during a renumbering, and the node continued where it had stopped.
+    RenumberingResumed = "renumbering_resumed",
 }
