@@ -180,6 +180,12 @@ impl Config {
         Ok(())
     }
 
+    /// Returns the interval at which the node resumes the chores that a sweep waits for. If Merkle exchanges are rare,
+    /// a restart or a lost frame must not hold up the sweep for days.
+    pub fn retry_every(&self) -> Duration {
+        self.exchange_every.min(Duration::from_secs(60))
+    }
+
     /// Returns the value of the limit called `name`, or `None` if there is no such limit.
     pub fn limit(&self, name: &str) -> Option<u64> {
         self.limits.get(name).or_else(|| self.gossip.get(name)).or_else(|| self.storage.get(name))

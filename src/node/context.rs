@@ -248,9 +248,15 @@ impl<'a> Context<'a> {
     /// Records that a connection from `node` was closed.
     pub fn note_closed(&mut self, node: NodeId) {
         let retry = self.retry_silent();
-        if self.usable(node) {
+        if node != self.me() && self.usable(node) {
             self.responses.closed(node, self.view.generation(node), self.now.mono, retry);
         }
+    }
+
+    /// Returns whether `node` is silent only because its connection has closed. Unless a ping shows that it is still
+    /// running, writes will soon go to stand-ins instead.
+    pub fn is_presumed_gone(&self, node: NodeId) -> bool {
+        self.usable(node) && self.responses.is_presumed_gone(node, self.view.generation(node))
     }
 
     /// Records that the given generation (`life`) of `node` is about to stop.
@@ -326,9 +332,13 @@ impl<'a> Context<'a> {
     }
 
     /// Pings the members whose [idle links](crate::node::idle_links) seem slow, and starts to time the replies of the
-    /// members that this node has just `asked` for gossip. Also compares clocks with those members.
+    /// members that this node has just `asked` for gossip. Also compares clocks with those members, and pings the
+    /// members that are [presumed gone](Context::is_presumed_gone).
     pub fn watch_links(&mut self, asked: &[NodeId]) {
         let now = self.now.mono;
+        for node in Vec::from_iter(self.responses.once_silent().filter(|&node| self.is_presumed_gone(node))) {
+            self.ping(node);
+        }
         for node in self.responses.late_links(self.view, self.config.consistency.timeout, now) {
             let op = self.ping(node);
             self.out.facts.extend(self.responses.idle.note_ping(node, op, now).then_some(Fact::LinkOverdue));

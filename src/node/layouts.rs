@@ -63,6 +63,9 @@ pub fn adopt(
     if before.is_none() && newest > 1 && newest >= shared.identity.series {
         // This node may be new to the cluster. If its first writes belonged to a series that had already been swept,
         // other nodes would treat those writes as deleted.
+        if !env.disk.responds() {
+            return Ok(());
+        }
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
     remember_newcomers(history.newest(), shared, cluster, at, env);

@@ -49,10 +49,16 @@ pub fn on_own_frame(
     Ok(())
 }
 
-/// Handles the end of a connection from `node`, whose process has probably exited.
-pub fn on_closed(node: NodeId, shared: &mut Shared, cluster: &mut Cluster, env: &mut Env) {
+/// Handles the end of a connection from `node`, whose process has probably exited. If this node `may_send`, a ping
+/// finds out. The ping may close another connection, so a peer that is in doubt already gets none.
+pub fn on_closed(node: NodeId, may_send: bool, shared: &mut Shared, cluster: &mut Cluster, env: &mut Env) {
     cluster.on_closed(node);
-    shared.context(cluster.view(), cluster.placement(), env).note_closed(node);
+    let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+    let is_news = !ctx.is_in_doubt(node);
+    ctx.note_closed(node);
+    if may_send && is_news && ctx.is_presumed_gone(node) {
+        ctx.ping(node);
+    }
 }
 
 /// Handles gossip from a peer, which may know of another incarnation of this node or of writes that its disk lacks.
@@ -217,7 +223,7 @@ fn meet(from: Sender, cluster: &mut Cluster, at: &mut Mechanisms, env: &mut Env)
     env.disk.responds() && at.replica.store.discard_floor(env.disk).is_ok()
 }
 
-/// Starts a new write series if the cluster has started a sweep or if the next sweep is due.
+/// Starts a new write series if the cluster has started a sweep or if the next sweep is due, unless the disk hangs.
 pub fn begin_due_series(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -227,10 +233,8 @@ pub fn begin_due_series(
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     let is_stalled = at.repair.agreement.is_stalled(ctx.now.mono);
     match at.repair.sweep.next_series(cluster.newest_series(), is_stalled, &mut at.replica, ctx) {
-        // Postpone a sweep while the disk hangs. Catching up with the cluster's series after a start cannot wait.
-        Some(_) if at.replica.numbering.is_current() && !env.disk.responds() => Ok(()),
-        Some(series) => begin_series(series, shared, at, env),
-        None => Ok(()),
+        Some(series) if env.disk.responds() => begin_series(series, shared, at, env),
+        _ => Ok(()),
     }
 }
 
@@ -263,11 +267,14 @@ pub fn settle(
     env: &mut Env,
 ) -> Result<(), DiskError> {
     at.replica.store.engine.note_free(env.usage.free, env.usage.other_members);
-    if !at.replica.store.engine.is_full() || at.repair.table.needs_new_life() {
+    let may_have_room = !at.replica.store.engine.is_full() || at.repair.table.needs_new_life();
+    // A certain loss cannot wait for a disk that hangs, because each write would need an actor of its own meanwhile.
+    let is_due = |loss| loss == OwnLoss::Certain || env.disk.responds();
+    if may_have_room && at.replica.numbering.loss().is_some_and(is_due) {
         note_loss(shared, &mut at.replica, env)?;
     }
     at.replica.completeness.settle(&mut at.replica.store, env.disk);
-    if at.repair.rebuild.has_ended(durable) && complete(shared, &mut at.replica, env)? {
+    if at.repair.rebuild.has_ended(durable, env.disk) && complete(shared, &mut at.replica, env)? {
         env.out.facts.push(Fact::DiskRebuilt);
     }
     Ok(())

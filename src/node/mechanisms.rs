@@ -556,6 +556,25 @@ mod tests {
         assert_eq!(bench.sent(), []);
     }
 
+    #[test]
+    fn a_pong_ends_a_silence_only_if_no_request_was_missed() {
+        for has_missed in [false, true] {
+            let mut bench = Bench::new(3);
+            let (mut at, node, layout) = (mechanisms(&mut bench), NodeId(2), bench.placement.id());
+            let sender = Sender { node, generation: Generation::nth(1), layout, version: VERSION };
+            bench.act(|_, ctx| {
+                if has_missed {
+                    ctx.note_absent(node, ctx.now.mono);
+                }
+                ctx.note_closed(node);
+                ctx.watch_links(&[]);
+                at.on_message(sender, Message::Pong(OpId(0)), ctx);
+                assert_eq!(ctx.is_in_doubt(node), has_missed);
+            });
+            assert_eq!(bench.sent().is_empty(), has_missed);
+        }
+    }
+
     /// If a reader with an outdated layout received a reply, it might count former replicas towards its quorum.
     #[test]
     fn a_node_with_an_older_layout_receives_the_new_layout_instead_of_a_reply() {

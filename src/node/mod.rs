@@ -44,6 +44,7 @@ pub mod life;
 pub mod limits;
 pub mod listing;
 pub mod look;
+pub mod lost_forwards;
 pub mod mechanisms;
 pub mod message;
 pub mod open;

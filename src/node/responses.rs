@@ -27,6 +27,7 @@ use crate::node::config::Config;
 use crate::node::congestion::Congestion;
 use crate::node::distances::Distances;
 use crate::node::idle_links::IdleLinks;
+use crate::node::lost_forwards::LostForwards;
 use crate::node::pace::{PATIENCE_MAX, Pace};
 use crate::node::queues::Queues;
 use crate::node::relapses::Relapses;
@@ -76,6 +77,7 @@ pub struct Responses {
     pub idle: IdleLinks,
     pub congestion: Congestion,
     pub relapses: Relapses,
+    pub lost_forwards: LostForwards,
     /// When each node last responded to a request.
     last: SortedMap<NodeId, Instant>,
     /// When a page or a repair last arrived from each node.
@@ -103,6 +105,8 @@ struct Silence {
     is_stopping: bool,
     /// Whether the node's connection has closed, so its process has probably exited.
     is_closed: bool,
+    /// Whether the closed connection is the only evidence. A proxy or a firewall may have reset it.
+    is_presumed: bool,
     /// The generation that has most recently shown that it receives this node's frames.
     reached: Option<Generation>,
 }
@@ -118,6 +122,7 @@ impl Default for Responses {
             idle: IdleLinks::default(),
             congestion: Congestion::default(),
             relapses: Relapses::default(),
+            lost_forwards: LostForwards::default(),
             last: SortedMap::new(),
             supplied: SortedMap::new(),
             silent: SortedMap::new(),
@@ -286,11 +291,13 @@ impl Responses {
         self.idle.late(prompt(timeout), now)
     }
 
-    /// Returns whether `node` took too long for its latest write or never answered it, unless that was long ago.
+    /// Returns whether `node` took too long for its latest write or never answered it, or keeps losing forwarded
+    /// writes, unless that was long ago.
     pub fn stores_late(&self, node: NodeId, config: &Config, now: Instant) -> bool {
         let (latest, timeout) = (self.writes.punctuality(node), config.consistency.timeout);
-        latest.exceeds(timeout.divided(ROUND_TRIPS))
-            && now.since(latest.measured() + timeout) < config.gossip_every.saturating_mul(LATE_ROUNDS)
+        let late = latest.exceeds(timeout.divided(ROUND_TRIPS)).then(|| latest.measured() + timeout);
+        late.max(self.lost_forwards.relapsed(node))
+            .is_some_and(|at| now.since(at) < config.gossip_every.saturating_mul(LATE_ROUNDS))
     }
 
     /// Returns when the unanswered probe of `node` was sent, if there is one.
@@ -332,20 +339,34 @@ impl Responses {
         since: Instant,
         retry: Instant,
     ) -> Instant {
-        let new = Silence { life, since, retry, is_stopping: false, is_closed: false, reached: None };
+        let new = Silence {
+            life,
+            since,
+            retry,
+            is_stopping: false,
+            is_closed: false,
+            is_presumed: false,
+            reached: None,
+        };
         let silence = self.silent.entry(node).or_insert(new);
         if silence.life != life {
             *silence = new;
         }
-        silence.retry = retry;
+        (silence.retry, silence.is_presumed) = (retry, false);
         silence.reached.take_if(|reached| Some(*reached) == life);
         silence.since
     }
 
     /// Records that the process on `node` has probably exited. Requests bypass the node until `retry`.
     pub fn closed(&mut self, node: NodeId, life: Option<Generation>, now: Instant, retry: Instant) {
+        let is_presumed = self.silence(node, life).is_none_or(|silence| silence.is_presumed);
         self.note_silence(node, life, now, retry);
-        self.silent.get_mut(&node).into_iter().for_each(|silence| silence.is_closed = true);
+        self.silent.entry(node).and_modify(|it| (it.is_closed, it.is_presumed) = (true, is_presumed));
+    }
+
+    /// Returns whether generation `life` of `node` is silent only because its connection has closed.
+    pub fn is_presumed_gone(&self, node: NodeId, life: Option<Generation>) -> bool {
+        self.silence(node, life).is_some_and(|silence| silence.is_presumed)
     }
 
     /// Records that generation `life` of `node` is about to shut down.
@@ -356,6 +377,7 @@ impl Responses {
             retry,
             is_stopping: true,
             is_closed: false,
+            is_presumed: false,
             reached: None,
         };
         self.silent.insert(node, silence);
@@ -383,6 +405,9 @@ impl Responses {
 
     /// Records that generation `life` of `node` has answered a request, a ping or gossip.
     pub fn note_reached(&mut self, node: NodeId, life: Generation) {
+        if self.is_presumed_gone(node, Some(life)) {
+            self.silent.remove(&node);
+        }
         self.silent.entry(node).and_modify(|silence| silence.reached = Some(life));
     }
 

@@ -88,7 +88,8 @@ impl Timer {
     /// Returns the interval of a periodic timer.
     fn period(self, config: &Config) -> Option<Duration> {
         match self {
-            Timer::Exchange | Timer::Surplus => Some(config.exchange_every),
+            Timer::Exchange => Some(config.exchange_every),
+            Timer::Surplus => Some(config.retry_every()),
             Timer::Handoff | Timer::Expiry => Some(config.gossip_every),
             Timer::Scrub => Some(config.scrub_every),
             _ => Timer::WITH_GOSSIP.contains(&self).then_some(config.gossip_every),
@@ -132,7 +133,9 @@ impl Timers {
         let mut timers = Timers::default();
         for (group, within) in groups {
             let at = now + rng.between(Duration::ZERO, within);
-            group.iter().for_each(|&timer| timers.set(at, timer));
+            for &timer in group {
+                timers.set(timer.period(config).map_or(at, |period| at.min(now + period)), timer);
+            }
         }
         timers
     }

@@ -18,6 +18,8 @@ use crate::ring::token::slot_of;
 pub const WINDOW: usize = 16;
 /// The maximum window size. The window limits the number of hints in flight.
 pub const WINDOW_MAX: usize = 64;
+/// The number of targets up to which a lookup in each of their queues is cheaper than one by place.
+const FEW_TARGETS: usize = 2;
 
 /// The `since` value for a hint that must never be dropped because it may be the only copy of an acknowledged write.
 pub const LASTING: WallTime = WallTime(u64::MAX);
@@ -151,7 +153,16 @@ impl HintIndex {
 
     /// Returns whether there is a [lasting](LASTING) hint for `key`.
     pub fn lasts(&self, key: &[u8]) -> bool {
-        self.targets.values().any(|queue| queue.hints.get(key).is_some_and(|hint| hint.since == LASTING))
+        self.of_key(key).any(|(_, hint)| hint.since == LASTING)
+    }
+
+    /// Returns the hints for `key` with their targets. While a zone is down, there are too many targets to try each one
+    /// for every request.
+    fn of_key(&self, key: &[u8]) -> impl Iterator<Item = (NodeId, &Hint)> {
+        let may_have =
+            self.targets.len() <= FEW_TARGETS || self.places.contains(&(slot_of(key), Bytes::new(key)));
+        let queues = may_have.then_some(&self.targets).into_iter().flatten();
+        queues.filter_map(|(&target, queue)| Some((target, queue.hints.get(key)?)))
     }
 
     /// Returns whether requests need the hint for `target` and `key`.
@@ -251,8 +262,7 @@ impl HintIndex {
 
     /// Returns the targets of all hints for `key`.
     pub fn targets_of(&self, key: &[u8]) -> Vec<NodeId> {
-        let kept = self.targets.iter().filter(|(_, queue)| queue.hints.contains_key(key));
-        kept.map(|(&target, _)| target).collect()
+        self.of_key(key).map(|(target, _)| target).collect()
     }
 
     /// Returns the number of hints for `target`.

@@ -78,6 +78,7 @@ use crate::node::request::Outcome;
 use crate::quorum::ballot::Answer;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
+use crate::ring::token::slot_of;
 use crate::sim::judge::abandoned::Abandoned;
 use crate::sim::judge::adoptions::{Adoptions, Coordinator};
 use crate::sim::judge::adversary::Adversary;
@@ -448,13 +449,14 @@ impl Judge {
         self.ghost.note_started(host, now);
         self.adopted(world, host);
         self.membership.started(host, hosts, now);
+        // Reading all data is too slow for the copies of a large world, which has no epilogue.
+        if (!self.stable.is_stopped() || world.scenario().epilogue > 0)
+            && hosts[host].node.as_ref().is_some_and(|node| node.reader(&hosts[host].disk).has_wrong_trees())
+        {
+            let text = format!("n{} started at {now} with Merkle trees that differ from its data", host + 1);
+            self.violations.push(Finding::new("wrong-trees", text).on_host(host).at(now));
+        }
         if !self.stable.is_stopped() {
-            if hosts[host].node.as_ref().is_some_and(|node| node.reader(&hosts[host].disk).has_wrong_trees())
-            {
-                let text =
-                    format!("n{} started at {now} with Merkle trees that differ from its data", host + 1);
-                self.violations.push(Finding::new("wrong-trees", text).on_host(host).at(now));
-            }
             self.stable.start(host, &hosts[host]);
             self.hint_ledger.start(host, &hosts[host], &mut self.stable);
         }
@@ -492,6 +494,11 @@ impl Judge {
         if is_orderly && is_intact(host) {
             self.violations.extend(self.adoptions.check_order(host, placement, now));
         }
+        let is_whole = is_orderly && is_intact(host);
+        self.vote_ledger
+            .adopted(host, |key| is_whole && placement.is_some_and(|it| it.keeps(node.id(), slot_of(key))));
+        self.violations
+            .extend(placement.filter(|_| is_orderly).and_then(|it| abandoned::unjustified(it, world)));
         if let Some(current) =
             placement.filter(|_| is_orderly).and_then(|it| self.adoptions.before_new(it.id()))
         {
@@ -652,8 +659,9 @@ impl Judge {
         &self.spending
     }
 
-    pub fn vote_ledger(&self) -> &VoteLedger {
-        &self.vote_ledger
+    /// Returns the checks on the votes and proposals for strong keys.
+    pub fn consensus_checks(&self) -> impl Iterator<Item = Check> {
+        self.vote_ledger.check().into_iter().chain(self.chains.check())
     }
 
     pub fn changes(&self) -> &Changes {
@@ -662,10 +670,6 @@ impl Judge {
 
     pub fn footprint(&self) -> &Footprint {
         &self.footprint
-    }
-
-    pub fn chains(&self) -> &Chains {
-        &self.chains
     }
 
     /// Audits all promises made since the last audit. The judge also runs audits automatically; this method is for

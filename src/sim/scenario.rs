@@ -8,6 +8,7 @@ pub mod adversary;
 mod checked;
 mod clients;
 pub mod draw;
+pub mod edition;
 mod expect;
 pub mod expectation;
 mod faults;
@@ -133,8 +134,7 @@ pub struct Scenario {
     pub adversary: Option<AdversaryPlan>,
     /// Whether faults may destroy the last copy of an acknowledged version.
     pub unrestricted: bool,
-    /// Whether the run follows the earlier rules for open loops and overlapping outages, on which old regressions rely.
-    pub legacy: bool,
+    pub edition: edition::Edition,
     pub expect: Expect,
     pub regression: Option<Regression>,
 }

@@ -121,6 +121,8 @@ pub struct World {
     trace: Trace,
     /// Whether the clients have stopped and all faults have ended.
     calm: bool,
+    /// The time by which the frames that were in flight when the calm began have arrived.
+    drained: Instant,
     casualties: Vec<usize>,
     /// Whether clients have been added after the calm began.
     has_new_clients: bool,
@@ -243,6 +245,7 @@ impl World {
             observations: Vec::new(),
             trace: Trace::default(),
             calm: false,
+            drained: Instant::ZERO,
             casualties: Vec::new(),
             has_new_clients: false,
             scratch: Scratch::default(),
@@ -462,7 +465,7 @@ impl World {
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
             swapped, waiting_aims, troubled, facts, excesses, firsts, coverage, observations, trace, calm, timing,
-            casualties, lister, addresses, scratch: _, has_new_clients: _,
+            casualties, lister, addresses, drained, scratch: _, has_new_clients: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts
@@ -470,7 +473,7 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 25] = [
+        let named: [(&str, &dyn Part); 26] = [
             ("network", network),
             ("addresses", addresses),
             ("timing", timing),
@@ -490,6 +493,7 @@ impl World {
             ("now", now),
             ("events", events),
             ("calm", calm),
+            ("drained", drained),
             ("casualties", casualties),
             ("trace", trace),
             ("faults", faults),

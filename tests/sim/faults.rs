@@ -10,6 +10,7 @@ use kvsim::sim::scenario::Scenario;
 use kvsim::sim::scenario::draw::plan;
 use kvsim::sim::scenario::verdict::Verdict;
 use kvsim::sim::world::World;
+use kvsim::sim::world::event::Event;
 use kvsim::sim::world::fault::{Aim, Fault, FaultKind};
 use kvsim::sim::world::operation::End;
 
@@ -354,11 +355,52 @@ fn the_end_of_one_outage_does_not_end_another() {
     let crash = |rest| format!("[[fault]]\ncrash = {{ node = 'n2', on = 'now', {rest} }}\n");
     let (long, short) = (crash("at = '3s', for = '4s'"), crash("at = '4s', for = '1s'"));
     let restart = "[[fault]]\nrestart = { at = '3s', node = 'n2' }\n";
-    for (faults, is_up) in [(format!("{long}{short}"), false), (format!("{long}{restart}{short}"), true)] {
-        let mut simulation = Simulation::new(scenario(&faults), 42);
-        simulation.run_until(Instant::ZERO + Duration::from_secs(6));
-        assert_eq!(simulation.world.hosts()[1].is_up(), is_up, "{faults}");
+    let wipe = "[[fault]]\nwipe = { at = '4s', for = '1s', node = 'n2' }\n";
+    let pending = "[[fault]]\ncrash = { at = '3999999us', for = '4s', node = 'n2', on = 'job' }\n";
+    let (brief, later) = (crash("at = '2s', for = '3s'"), crash("at = '4s', for = '4s'"));
+    for (faults, is_up) in [
+        (format!("{long}{short}"), false),
+        (format!("{long}{restart}{short}"), true),
+        (format!("{long}{wipe}"), false),
+        (format!("{brief}{restart}{later}"), false),
+        (format!("{pending}{short}"), false),
+    ] {
+        assert_eq!(after(6_000, &faults).hosts()[1].is_up(), is_up, "{faults}");
     }
+}
+
+/// Returns the world after it has run for `millis` with the given faults.
+fn after(millis: u64, faults: &str) -> World {
+    let mut simulation = Simulation::new(scenario(faults), 42);
+    simulation.run_until(Instant::ZERO + Duration::from_millis(millis));
+    simulation.world
+}
+
+#[test]
+fn a_killed_process_closes_its_connections_and_its_successor_has_a_new_clock() {
+    for (lose, closes) in [("nothing", true), ("unsynced", false)] {
+        let crash = format!(
+            "[[fault]]\ncrash = {{ at = '1s', for = '1s', node = 'n2', on = 'now', lose = '{lose}' }}"
+        );
+        let is_closing =
+            after(1_000, &crash).pending().any(|(_, event)| matches!(event, Event::Closed { .. }));
+        assert_eq!(is_closing, closes);
+        let world = after(2_000, &crash);
+        assert_eq!(world.hosts()[1].clock.read(world.now()).mono, Instant::ZERO);
+    }
+}
+
+#[test]
+fn a_new_disk_ends_the_faults_of_the_old_one() {
+    let faults = "[[fault]]\nfull = { at = '1s', node = 'n2' }\n[[fault]]\nwipe = { at = '2s', node = 'n2' }";
+    assert_eq!(after(2_500, faults).effects()[0].ended, Some(Instant::ZERO + Duration::from_secs(2)));
+}
+
+#[test]
+fn a_run_lasts_until_its_delayed_frames_have_arrived() {
+    let delay =
+        "[[fault]]\ndelay = { at = '9s', for = '1s', from = ['n1'], by = { min = '5s', max = '5s' } }";
+    assert!(effective(LOAD, delay).world.now() > Instant::ZERO + Duration::from_secs(14));
 }
 
 #[test]
@@ -371,6 +413,8 @@ fn a_run_that_tests_less_than_its_file_says_is_vacuous() {
     for (more, reason) in [
         (&*stuck, "the operation listed for 5s never started"),
         ("count = 1\n[expect]\nduring_change = ['crash']", "there was no crash"),
+        ("count = 1\n[expect]\nduring_change = ['abort']", "there was no abort"),
+        ("mix = { put = 1 }\n[expect]\nholds = ['read-your-writes']", "no read succeeded"),
         ("count = 1\n[expect]\nnews_rounds = 5", "no node failed"),
     ] {
         let text = format!("[cluster]\nnodes = 3\n[run]\nduration = '6s'\n[clients]\n{more}");

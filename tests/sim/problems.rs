@@ -47,6 +47,9 @@ errors! {
     writes_on_no_disk: "keys = 40" => "keys = 40\ndw = 0";
     more_zones_than_exist: "keys = 40" => "keys = 40\nzones = 2";
     clients_that_stop_before_they_start: "start = \"2s\"" => "start = \"5s\"\nstop = \"4s\"";
+    an_unknown_edition: "[cluster]" => "edition = 3\n[cluster]";
+    a_swarm_without_kinds: "[storage]" => "[swarm]\nkinds = []\n[storage]";
+    a_reordering_by_nothing: "[storage]" => "[[fault]]\nreordering = { at = '6s', share = '9%', by = '0s' }\n[storage]";
     an_unknown_level: "nodes = 5" => "nodes = 5\nw = \"most\"";
     a_fault_after_the_end: "at = \"5s\"" => "at = \"11s\"";
     a_partition_that_outlasts_the_run: "for = \"3s\"" => "for = \"7s\"";

@@ -66,6 +66,7 @@ fn replaying_a_saved_failure_reproduces_the_same_run() {
     assert!(told.contains("still failing (liveness), and the run is identical\nregressions: 1;"), "{told}");
 
     let original = fs::read_to_string(&saved).expect("the file");
+    assert!(original.contains("\nedition = 2\n"), "{original}");
     fs::write(&saved, original.replace("failed = [\"heal\"]", "failed = [\"hints\"]")).expect("a file");
     let replayed = inside(&["replay", "sim-results/regressions"]);
     assert_eq!(code(&replayed), 1, "the same verdict for another reason is a new failure");

@@ -43,6 +43,16 @@ fn every_shipped_scenario_matches_the_schema() {
     }
 }
 
+/// Otherwise, the next edition would silently change their runs.
+#[test]
+fn every_regression_names_its_edition_and_no_other_scenario_does() {
+    for path in shipped() {
+        let text = fs::read_to_string(&path).expect("a scenario");
+        let has = |start| text.lines().any(|line| line.starts_with(start));
+        assert_eq!(has("edition = "), has("[regression]"), "{}", path.display());
+    }
+}
+
 /// One invalid variation would end the whole nightly sweep.
 #[test]
 fn every_shipped_scenario_can_be_varied() {

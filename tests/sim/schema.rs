@@ -1,8 +1,18 @@
 //! A validator for the subset of JSON Schema that `kvsim schema` uses. A complete validator would pull in thirty more
 //! crates.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
+
 use regex::Regex;
 use serde_json::Value;
+
+/// Returns whether `string` matches `pattern`. Compiling a pattern for each value would dominate the tests' time.
+fn matches(pattern: &str, string: &str) -> bool {
+    thread_local!(static COMPILED: RefCell<HashMap<String, Regex>> = RefCell::default());
+    let compile = || Regex::new(pattern).expect("a regular expression");
+    COMPILED.with_borrow_mut(|all| all.entry(pattern.into()).or_insert_with(compile).is_match(string))
+}
 
 /// A JSON Schema.
 pub struct Schema(pub Value);
@@ -34,10 +44,7 @@ impl Schema {
             "oneOf" => list(rule).iter().filter(|one| self.fits(one, value)).count() == 1,
             "minimum" => value.as_f64().is_none_or(|number| number >= rule.as_f64().expect("a number")),
             "maximum" => value.as_f64().is_none_or(|number| number <= rule.as_f64().expect("a number")),
-            "pattern" => {
-                let pattern = Regex::new(text(rule)).expect("a regular expression");
-                value.as_str().is_none_or(|string| pattern.is_match(string))
-            }
+            "pattern" => value.as_str().is_none_or(|string| matches(text(rule), string)),
             "items" => value.as_array().is_none_or(|items| items.iter().all(|item| self.fits(rule, item))),
             "required" => value.as_object().is_none_or(|table| {
                 let mut keys = list(rule).iter();

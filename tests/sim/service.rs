@@ -2,7 +2,7 @@
 
 use kvsim::base::time::{Duration, Instant};
 use kvsim::node::message::Message;
-use kvsim::sim::drive::service::check;
+use kvsim::sim::drive::service::{check, is_unsafe};
 use kvsim::sim::drive::simulation::Simulation;
 use kvsim::sim::drive::{rest, run};
 use kvsim::sim::judge::activity::Activity;
@@ -11,12 +11,16 @@ use kvsim::sim::scenario::Scenario;
 use kvsim::sim::world::event::Event;
 use std::sync::Arc;
 
-fn recovered(clients: &str) -> Simulation {
+fn started(clients: &str) -> Simulation {
     let text = format!(
         "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 2\nstart = \"1s\"\n{clients}"
     );
     let scenario = Scenario::read(&text, "service").expect("a scenario");
-    let mut simulation = Simulation::new(Arc::new(scenario), 1);
+    Simulation::new(Arc::new(scenario), 1)
+}
+
+fn recovered(clients: &str) -> Simulation {
+    let mut simulation = started(clients);
     simulation.run_until(Instant::ZERO + Duration::from_secs(10));
     simulation
 }
@@ -37,6 +41,20 @@ fn a_register_that_cannot_be_changed_is_detected() {
     (1..3).for_each(|node| simulation.world.host_mut(node).stop());
     let check = check(&mut simulation);
     assert!(check.findings.iter().any(|finding| finding.kind == "register-stuck"), "{check:?}");
+}
+
+#[test]
+fn a_register_that_has_gone_back_to_an_older_value_is_detected() {
+    let mut simulation = started("mix = { strong = 1 }");
+    simulation.run_until(Instant::ZERO + Duration::from_millis(1_200));
+    let old: Vec<_> = simulation.world.hosts().iter().map(|host| host.disk.clone()).collect();
+    simulation.run_until(Instant::ZERO + Duration::from_secs(10));
+    for (node, disk) in old.into_iter().enumerate() {
+        simulation.world.host_mut(node).disk = disk;
+        simulation.world.reboot_next(node);
+    }
+    let check = check(&mut simulation);
+    assert!(is_unsafe(&check), "{check:?}");
 }
 
 #[test]

@@ -101,6 +101,15 @@ fn a_plan_for_a_failure_after_recovery_still_fails() {
 }
 
 #[test]
+fn a_plan_keeps_the_edition_of_its_scenario() {
+    let scenario = "edition = 1\ncluster.nodes = 1\nrun.duration = '2s'\nexpect.latency.get.max = '1us'\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'get', key = 'k0', node = 'n1' }]\n\
+        fault = [{ pause = { at = '500ms', for = '10ms', node = 'n1' } }]";
+    let (_, text) = shrunk(&Folder::new("shrink-edition"), scenario, "60s");
+    assert!(text.contains("\nedition = 1\n") && !text.contains("pause"), "{text}");
+}
+
+#[test]
 fn a_regression_that_was_written_by_hand_is_not_overwritten() {
     let folder = Folder::new("shrink-over");
     let text = format!("{BROKEN}\n[regression]\nseed = 1\nverdict = 'safety'\nstory = 'Written by hand.'\n");

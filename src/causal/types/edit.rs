@@ -147,8 +147,16 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the result of `edit`, which produced `dot` and these siblings, including the increments that other
     /// replicas have `reported`. Later increments by the same actor are left out. Otherwise, two increments through one
-    /// coordinator could return the same number.
+    /// coordinator could return the same number. The reports do not count if they show that a later delete has removed
+    /// the increment itself.
     pub fn counted_with(&self, reported: &Siblings, dot: Dot, edit: &Edit) -> i64 {
+        let removes = |part: &TypedPart| match &part.content {
+            PartContent::Cleared(all) => all.iter().any(|it| it.actor == dot.actor && it.upto >= dot.counter),
+            _ => false,
+        };
+        if reported.field(edit.field.as_ref()).any(removes) {
+            return self.counted(edit);
+        }
         let mut merged = self.to_owned();
         merged.join_parts(reported);
         if let Some(own) = self.parts().iter().find(|part| part.dot == dot) {

@@ -11,6 +11,7 @@ use toml::Value;
 
 use super::load::{self, Loaded};
 use super::record::Record;
+use crate::sim::scenario::edition::Edition;
 
 const FOLDER: &str = "sim-results/regressions";
 
@@ -75,6 +76,17 @@ pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(),
     write().map_err(|error| load::complain(path, &error))
 }
 
+/// Names the edition after the opening comment, so that later corrections to the simulator do not change the run.
+fn with_edition(text: &str) -> String {
+    if text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("edition")) {
+        return text.into();
+    }
+    let comment = text.split_inclusive('\n').take_while(|line| line.starts_with('#'));
+    let (comment, rest) = text.split_at(comment.map(str::len).sum());
+    let gap = if rest.starts_with('[') { "\n" } else { "" };
+    format!("{comment}edition = {}\n{gap}{rest}", Edition::LATEST as u8)
+}
+
 fn text(loaded: &Loaded, record: &Record) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let failed: Vec<String> = record.failed.iter().map(|name| quoted(name)).collect();
@@ -92,7 +104,7 @@ fn text(loaded: &Loaded, record: &Record) -> String {
          state_hash = {}\n\
          recorded = {{ events = {}, ok = {}, rejected = {}, unknown = {}, failed = [{}] }}\n\
          story = {}\n",
-        loaded.text.trim_end(),
+        with_edition(loaded.text.trim_end()),
         record.replay,
         quoted(record.verdict.name()),
         quoted(&record.trace_hash),

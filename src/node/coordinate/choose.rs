@@ -41,7 +41,8 @@ pub fn nearest(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) 
     usable.order_by_key(|&node| {
         let gains = route.placement.gains(node, route.slot);
         let lag = ctx.responses.lag(node, ctx.now.mono);
-        (tried.contains(&node), overdue.contains(&node), gains, ctx.is_unreached(node), lag)
+        let is_unreliable = ctx.is_unreached(node) || loses_forwards(node, ctx);
+        (tried.contains(&node), overdue.contains(&node), gains, is_unreliable, lag)
     });
     ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let &nearest = usable.first()?;
@@ -76,7 +77,7 @@ pub fn home(route: &Route, key: &Bytes, tried: &[NodeId], ctx: &mut Context) -> 
             tried.contains(&node),
             overdue.contains(&node),
             is_fetching,
-            ctx.is_unreached(node),
+            ctx.is_unreached(node) || is_ordinary && loses_forwards(node, ctx),
             slow.contains(&node),
         )
     });
@@ -97,6 +98,10 @@ fn slow_homes(replicas: &[NodeId], ctx: &mut Context) -> PerReplica<NodeId> {
     });
     let responding = slow.iter().filter(|&&node| ctx.usable(node) && !ctx.is_in_doubt(node));
     if responding.count() > replicas.len() / 2 { PerReplica::new() } else { slow }
+}
+
+fn loses_forwards(node: NodeId, ctx: &Context) -> bool {
+    ctx.responses.lost_forwards.avoids(node, ctx.now.mono)
 }
 
 fn is_swamped(node: NodeId, ctx: &Context) -> bool {

@@ -32,6 +32,7 @@ use crate::node::fact::Fact;
 use crate::node::forwarding::{ClockReading, Deadline, Forwarding, recipients_timeout};
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection, Request};
+use crate::node::responses::prompt;
 use crate::quorum::need::Knob;
 use crate::ring::token::slot_of;
 
@@ -192,6 +193,15 @@ impl Forward {
         ctx.load_explains(elapsed) && elapsed < taken.saturating_mul(3).divided(2)
     }
 
+    /// Returns whether the recipient or its link is to blame for the wait. A client may have chosen a timeout that no
+    /// node can meet, and a change to a strong key may be waiting for others.
+    fn is_overdue(&self, ctx: &Context) -> bool {
+        let elapsed = ctx.now.mono.since(self.started);
+        elapsed > prompt(ctx.config.consistency.timeout)
+            && !ctx.load_explains(elapsed)
+            && !ctx.is_strong(&self.request.key)
+    }
+
     /// Returns whether the write may be sent again.
     fn may_resend(&self, ctx: &Context) -> bool {
         self.own_life == ctx.identity.generation
@@ -279,6 +289,9 @@ impl Forwards {
                 return Some(self.open.remove(&op)?.take_back(ctx.now.mono));
             }
         }
+        if forward.is_overdue(ctx) {
+            ctx.responses.lost_forwards.note_delay(forward.to, forward.started, ctx.now.mono);
+        }
         // The recipient may be waiting for a replica that is down or overdue, and later requests may depend on it.
         let is_out = |&node: &NodeId| node != forward.to && !ctx.is_prompt(node);
         let is_needed = ctx.is_in_doubt(forward.to)
@@ -350,6 +363,9 @@ impl Forwards {
         ctx.fact(Fact::ForwardExpired);
         note_timeout(forward.asker, forward.started, ctx);
         ctx.responses.writes.note_timeout(forward.to, forward.started, ctx.now.mono);
+        if forward.is_overdue(ctx) {
+            ctx.responses.lost_forwards.note_timeout(forward.to, forward.started, ctx.now.mono);
+        }
         ctx.end_wait(op, forward.late);
         answer(forward.asker, forward.unknown(), ctx);
         Some(forward.request.key)

@@ -145,11 +145,11 @@ impl Inquiry<'_> {
         slot: Slot,
         ctx: &Context,
     ) -> Vec<NodeId> {
-        let known = ctx.view.keepers();
-        if known.is_empty() {
+        let (known, replicas) = (ctx.view.keepers(), placement.replicas(slot));
+        // A search without a match would visit every member.
+        if known.is_empty() || replicas.iter().all(|&replica| known.of_one(replica).next().is_none()) {
             return Vec::new();
         }
-        let replicas = placement.replicas(slot);
         let is_near = |node| self.vicinity.contains(placement, node);
         let awaited = awaited_from_afar(placement, slot, self.vicinity, ctx);
         let keeps = |node| {

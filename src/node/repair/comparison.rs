@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::{SortedMap, SortedSet};
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
@@ -28,9 +28,6 @@ use crate::storage::Position;
 
 /// The least number of exchange rounds before a fetch. Repair sends only the keys that differ, so it goes first.
 const ROUNDS_BEFORE_FETCH: u64 = 8;
-/// The longest interval between two rounds. If Merkle exchanges are rare, a single difference or lost frame would
-/// otherwise hold up the sweep for days.
-const ROUND_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Hash)]
 pub struct Comparison {
@@ -75,7 +72,7 @@ impl Comparison {
 
     /// Sends the requests that are due. The node's trees must match its data.
     pub fn round(&mut self, placement: &Placement, replica: &Replica, ctx: &mut Context) {
-        let (now, every) = (ctx.now.mono, ctx.config.exchange_every.min(ROUND_MAX));
+        let (now, every) = (ctx.now.mono, ctx.config.retry_every());
         if self.left.is_empty() {
             return;
         }

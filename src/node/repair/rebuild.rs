@@ -42,6 +42,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
+use crate::disk::Disk;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -309,11 +310,12 @@ impl Rebuild {
         *self = Rebuild { pace: self.pace, ..Rebuild::default() };
     }
 
-    /// Completes the rebuild of a lost disk if all the data has arrived and is durable. Returns true if this call
-    /// completed the rebuild.
-    pub fn has_ended(&mut self, durable: Position) -> bool {
+    /// Completes the rebuild of a lost disk if all the data has arrived and is durable, unless the disk hangs and could
+    /// not record that. Returns true if this call completed the rebuild.
+    pub fn has_ended(&mut self, durable: Position, disk: &mut dyn Disk) -> bool {
         let job = self.task.as_ref().filter(|job| job.why == Why::DiskLost);
-        let has_ended = job.and_then(|job| job.received).is_some_and(|position| position <= durable);
+        let has_ended =
+            job.and_then(|job| job.received).is_some_and(|position| position <= durable) && disk.responds();
         if has_ended {
             self.restart();
         }
@@ -539,12 +541,13 @@ mod tests {
         let key = bench.key(true);
         assert_eq!(asked.len(), 2);
         for question in asked {
-            assert!(!rebuild.has_ended(Position(u64::MAX)));
+            assert!(!rebuild.has_ended(Position(u64::MAX), &mut bench.disk));
             answer(&mut bench, &mut rebuild, question, &key);
         }
         let appended = bench.replica.store.appended();
-        assert!(!rebuild.has_ended(Position(appended.0 - 1)) && rebuild.has_ended(appended));
-        assert!(!rebuild.has_ended(appended), "a rebuild must complete only once");
+        assert!(!rebuild.has_ended(Position(appended.0 - 1), &mut bench.disk));
+        assert!(rebuild.has_ended(appended, &mut bench.disk));
+        assert!(!rebuild.has_ended(appended, &mut bench.disk), "a rebuild must complete only once");
     }
 
     /// A partner that is down must not prevent this node from serving reads for slots that the partner does not own.

@@ -70,7 +70,7 @@ impl Recount {
         }
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
         if replica.store.is_counting() {
-            let pause = if counted.is_ok() { PAUSE } else { ctx.config.exchange_every };
+            let pause = if counted.is_ok() { PAUSE } else { ctx.config.retry_every() };
             ctx.timers.set(ctx.now.mono + pause, Timer::Count);
         } else {
             ctx.fact(if replica.store.saved.is_complete() { Fact::TreesLoaded } else { Fact::TreesCounted });

@@ -22,15 +22,35 @@ pub struct Pending {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DurableQueue {
     waiting: VecDeque<(Position, Pending)>,
-    /// The number of queued replies per recipient.
-    shares: SortedMap<NodeId, u32>,
+    shares: SortedMap<NodeId, Share>,
+}
+
+/// The queued replies for one recipient.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Share {
+    count: u32,
+    /// The lowest and the highest operation that have been queued for acknowledgement. While a disk hangs, they save a
+    /// search for each new write. The numbers of a restarted peer may lie on either side.
+    bounds: Option<(OpId, OpId)>,
+}
+
+/// Returns the write or hint that `reply` acknowledges.
+fn acknowledged(reply: &Message) -> Option<OpId> {
+    match *reply {
+        Message::Stored { op, .. } | Message::Hinted { op, .. } => Some(op),
+        _ => None,
+    }
 }
 
 impl DurableQueue {
     /// Queues `reply` until the log is durable up to `position`.
     pub fn push(&mut self, position: Position, to: NodeId, reply: Message) {
         assert!(self.waiting.back().is_none_or(|last| last.0 <= position), "positions should not decrease");
-        *self.shares.entry(to).or_default() += 1;
+        let share = self.shares.entry(to).or_default();
+        share.count += 1;
+        if let Some(op) = acknowledged(&reply).map(OpId::original) {
+            share.bounds = Some(share.bounds.map_or((op, op), |(low, high)| (low.min(op), high.max(op))));
+        }
         self.waiting.push_back((position, Pending { to, reply }));
     }
 
@@ -38,8 +58,8 @@ impl DurableQueue {
     pub fn pop(&mut self, durable: Position) -> Option<Pending> {
         let (_, pending) = self.waiting.pop_front_if(|waiting| waiting.0 <= durable)?;
         let share = self.shares.get_mut(&pending.to).expect("every reply in the queue is counted");
-        *share -= 1;
-        if *share == 0 {
+        share.count -= 1;
+        if share.count == 0 {
             self.shares.remove(&pending.to);
         }
         Some(pending)
@@ -48,17 +68,14 @@ impl DurableQueue {
     /// Returns the number of queued replies for `node`. Each node has its own limit, so a peer that floods this node
     /// with requests cannot crowd out the others.
     pub fn share(&self, node: NodeId) -> u32 {
-        self.shares.get(&node).copied().unwrap_or(0)
+        self.shares.get(&node).map_or(0, |share| share.count)
     }
 
     /// Returns whether the queue holds the acknowledgement of `node`'s write or hint `op`.
     pub fn will_acknowledge(&self, node: NodeId, op: OpId) -> bool {
-        self.waiting.iter().any(|(_, Pending { to, reply })| match *reply {
-            Message::Stored { op: queued, .. } | Message::Hinted { op: queued, .. } => {
-                (*to, queued) == (node, op)
-            }
-            _ => false,
-        })
+        let bounds = self.shares.get(&node).and_then(|share| share.bounds);
+        bounds.is_some_and(|(low, high)| (low..=high).contains(&op.original()))
+            && self.waiting.iter().any(|(_, it)| it.to == node && acknowledged(&it.reply) == Some(op))
     }
 
     pub fn len(&self) -> usize {
@@ -75,7 +92,7 @@ impl DurableQueue {
 
     /// Checks the invariants that hold between steps.
     pub fn invariants(&self, durable: Position, appended: Position) -> Result<(), Broken> {
-        let counted: u64 = self.shares.values().map(|&count| u64::from(count)).sum();
+        let counted: u64 = self.shares.values().map(|share| u64::from(share.count)).sum();
         holds(counted == self.waiting.len() as u64, "every queued reply is counted for its recipient")?;
         in_log_order(&self.waiting, durable, appended)
     }

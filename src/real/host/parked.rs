@@ -5,8 +5,9 @@
 //! its sender, and neither does the end of a connection.
 //!
 //! If the disk falls behind, the requests whose coordinators have given up are dropped, as if the network had lost
-//! them. Any other input that cannot wait longer goes ahead without its data, and the node blocks. A node whose disk
-//! hangs therefore falls silent, so its peers pass it over.
+//! them. So are the pages of a comparison, which arrive by the hundred. Any other input that cannot wait longer goes
+//! ahead without its data, and the node blocks. A node whose disk hangs therefore falls silent, so its peers pass it
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::vec::Vec;
@@ -169,10 +170,11 @@ impl Parked {
         self.lanes.range((lane.clone(), 0)..(lane, number)).next_back().map(|&(_, earlier)| earlier)
     }
 
-    /// Returns whether a coordinator has probably given up on `input`. One with a longer timeout sends it again.
+    /// Returns whether a coordinator has probably given up on `input`. One with a longer timeout sends it again, and a
+    /// later comparison finds the same differences.
     fn is_abandoned(&self, input: &Input, waited: Duration) -> bool {
-        waited >= self.timeout
-            && matches!(input, Input::Peer { message, .. } if message.for_quorum().is_some())
+        let Input::Peer { message, .. } = input else { return false };
+        waited >= self.timeout && (message.for_quorum().is_some() || is_page_of_comparison(message))
     }
 
     /// Returns whether the same frame is waiting already. A coordinator resends requests that are overtaken.
@@ -202,6 +204,12 @@ impl Parked {
 
 fn is_forward(input: &Input) -> bool {
     matches!(input, Input::Peer { message, .. } if message.forwarding().is_some())
+}
+
+/// A batch of leaves does not count. If the disk could never load one in time, nothing would ever be repaired.
+fn is_page_of_comparison(message: &Message) -> bool {
+    use Exchange::{Keys, More, Want};
+    matches!(message, Message::Exchange(it) if matches!(**it, Keys(_) | More(_) | Want { .. }))
 }
 
 /// Returns the lanes that `input` belongs to.

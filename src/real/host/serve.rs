@@ -36,6 +36,8 @@ use crate::real::redis::traffic::Traffic;
 
 /// The time allowed, beyond the request timeout, for a stopping node to send its final replies.
 const GRACE: Duration = Duration::from_millis(500);
+/// The interval at which a stop that cannot finish logs a warning.
+const SLOW_STOP: Duration = Duration::from_secs(10);
 /// How long a stopping node keeps running transactions. The files in `deploy` allow twice as long for a stop.
 const TRANSACTIONS_MAX: Duration = Duration::from_secs(30);
 /// How often a stopping node checks on commands whose connections have closed.
@@ -160,8 +162,11 @@ impl Process {
         drain(async { tokio::join!(self.serving, forwards.join_all()) }, patience, &self.traffic).await;
         self.stop_peers.send_replace(true);
         self.inboxes.iter().for_each(|inbox| inbox.deliver(Event::Stop));
-        while let Some(ended) = self.owners.join_next().await {
-            failure = failure.or(Some(reason(ended)).filter(|&ended| ended != Ended::Stopped));
+        while !self.owners.is_empty() {
+            match tokio::time::timeout(SLOW_STOP, self.owners.join_next()).await {
+                Ok(ended) => failure = failure.or(ended.map(reason).filter(|&it| it != Ended::Stopped)),
+                Err(_) => warn!("the stop is still waiting for the disk: check the disk, or send SIGKILL"),
+            }
         }
         failure.map_or(Ok(()), |ended| Err(ServeError::Ended(ended)))?;
         info!("stopped");

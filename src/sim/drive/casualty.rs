@@ -124,7 +124,9 @@ pub fn counts(violation: &Finding, world: &World) -> bool {
 }
 
 pub fn is_within_a_node(violation: &Finding) -> bool {
-    ["invariant", "halted", "not-started", "wrong-trees"].contains(&violation.kind)
+    let of_state = ["invariant", "halted", "not-started", "wrong-trees", "closed-badly", "frozen"];
+    let of_output = ["unreadable-frame", "corrupt-frame", "unsorted"];
+    of_state.contains(&violation.kind) || of_output.contains(&violation.kind)
 }
 
 pub fn check(world: &World) -> Check {

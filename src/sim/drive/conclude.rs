@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use crate::sim::drive::heal::Unhealed;
 use crate::sim::drive::simulation::Simulation;
-use crate::sim::drive::{casualty, epilogue, stuck};
+use crate::sim::drive::{casualty, epilogue, service, stuck};
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, failed, texts};
@@ -53,7 +53,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     let mut checks = check::safety(scenario, &history, &probe, judge.violations(), judge.ghost());
     checks.extend(judge.node_checks());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
-    checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
+    checks.extend(judge.consensus_checks());
     checks.push(check::handoff::check(world, &history, judge.ghost()));
     checks.extend(check::listing::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, cluster, &history, scenario.clients_stop()));
@@ -79,7 +79,8 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     if let Stop::Recovered(of_copies) = stop {
         checks.push(check::indexes::check(world.hosts()));
         for check in of_copies {
-            if epilogue::is_unsafe(check) { &mut checks } else { &mut recovery }.push(check.clone());
+            let is_unsafe = epilogue::is_unsafe(check) || service::is_unsafe(check);
+            if is_unsafe { &mut checks } else { &mut recovery }.push(check.clone());
         }
     }
     let (unmeasured, checked): (Vec<Check>, Vec<Check>) = checks.iter().cloned().partition(is_unmeasured);
@@ -116,7 +117,7 @@ pub fn cut_short(Simulation { world, judge }: &Simulation) -> (Verdict, Vec<Stri
     let mut checks = check::of_clients(scenario, &history, was_short(world), judge.ghost());
     checks.push(check::nodes(scenario, judge.violations()));
     checks.extend(judge.node_checks());
-    checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
+    checks.extend(judge.consensus_checks());
     checks.push(judge.hint_ledger().check_so_far());
     checks.push(check::handoff::check(world, &history, judge.ghost()));
     checks.extend(check::listing::check(world, judge.ghost()));
@@ -140,7 +141,10 @@ fn after_casualty(
     };
     let mut checks = std::vec![nodes, casualty::check(world), judge.spending().check(world)];
     match stop {
-        Stop::Recovered(of_copies) => checks.extend(of_copies.iter().cloned()),
+        Stop::Recovered(of_copies) => {
+            checks.push(check::indexes::check(world.hosts()));
+            checks.extend(of_copies.iter().cloned());
+        }
         _ => {
             let findings = stuck::explain(world);
             checks

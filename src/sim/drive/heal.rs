@@ -81,6 +81,8 @@ impl Heals {
     fn heal_clone(&mut self, clone: &mut Simulation) -> Result<(), Unhealed> {
         let (began, events) = (clone.world.now(), clone.world.events());
         (self.last, self.turns, self.underway) = (began, turns(&clone.world), Some(began));
+        // The run itself reports what has happened before.
+        let had_kept_votes = clone.judge.consensus_checks().all(|check| check.ok);
         clone.calm_down();
         let recovered = recover(clone, began + clone.world.scenario().settle);
         let Simulation { world, judge } = &*clone;
@@ -103,8 +105,9 @@ impl Heals {
             let findings = checks.into_iter().flat_map(|check| check.findings).chain(why).collect();
             return Err(Unhealed { verdict: Verdict::Liveness, reasons, findings });
         }
-        let checks =
+        let mut checks =
             check::of_world(world.scenario(), &judge.history(world), &found, judge.violations(), ghost);
+        checks.extend(judge.consensus_checks().filter(|_| had_kept_votes));
         let broken = failed(&checks);
         if broken.is_empty() {
             return Ok(());

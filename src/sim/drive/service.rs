@@ -6,7 +6,8 @@
 //! one read and one write.
 //!
 //! If the run used registers, the clients must also be able to change the first few of them. A register can be stuck
-//! even if its replicas agree, for example because of a promise that no proposer can outbid.
+//! even if its replicas agree, for example because of a promise that no proposer can outbid. Each change also
+//! returns the old value, which may be the only evidence that a repair or a transfer has brought back an older one.
 
 use std::format;
 use std::string::String;
@@ -20,6 +21,7 @@ use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
 use crate::sim::drive::casualty;
 use crate::sim::drive::simulation::Simulation;
+use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::report::story;
 use crate::sim::world::operation::{Class, Kind, Operation};
@@ -35,6 +37,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const NODES_MAX: usize = 100;
 /// The number of registers to test.
 const REGISTERS: usize = 16;
+const WRONG_REGISTER: &str = "wrong-register";
 
 /// Checks that the nodes of a recovered cluster serve reads and writes.
 pub fn check(recovered: &mut Simulation) -> Check {
@@ -44,6 +47,7 @@ pub fn check(recovered: &mut Simulation) -> Check {
 fn serve(simulation: &mut Simulation) -> Check {
     let (began, earlier) = (simulation.world.now(), simulation.world.history().len());
     let known = simulation.judge.violations().len();
+    let had_kept_votes = simulation.judge.consensus_checks().all(|check| check.ok);
     let nodes: Vec<usize> = match simulation.world.has_casualties() {
         true => casualty::survivors(&simulation.world).map(|(host, _)| host).take(NODES_MAX).collect(),
         false => (0..simulation.world.hosts().len()).take(NODES_MAX).collect(),
@@ -84,12 +88,11 @@ fn serve(simulation: &mut Simulation) -> Check {
         let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
-    let tried = simulation.world.history()[earlier..].iter().filter(|it| registers.contains(&it.key));
-    for key in tried.clone().map(|operation| &operation.key).collect::<SortedSet<_>>() {
-        if !changed.contains(key) {
-            let last = last_result(tried.clone().filter(|operation| operation.key == *key));
-            let text = format!("no change to {key:?} succeeded within {WITHIN} of recovery{last}");
-            findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
+    find_stuck(&simulation.world.history()[earlier..], &registers, began, &mut findings);
+    if had_kept_votes && !simulation.world.has_casualties() {
+        let broken = simulation.judge.consensus_checks().chain(old_values(simulation, &registers, earlier));
+        for Finding { text, key, .. } in broken.flat_map(|check| check.findings) {
+            findings.add(|| Finding { key, ..Finding::new(WRONG_REGISTER, text).at(began) });
         }
     }
     let violations = simulation.judge.violations()[known..].iter();
@@ -98,6 +101,36 @@ fn serve(simulation: &mut Simulation) -> Check {
         .for_each(|it| findings.add(|| it.clone()));
     findings
         .conclude("service", format!("{} nodes each served a read and a write after recovery", nodes.len()))
+}
+
+/// Reports the `registers` on which all of the `attempts` have failed.
+fn find_stuck(attempts: &[Operation], registers: &SortedSet<Bytes>, began: Instant, findings: &mut Findings) {
+    for key in registers.iter() {
+        let own = attempts.iter().filter(|attempt| attempt.key == *key);
+        if own.clone().next().is_some() && own.clone().all(|attempt| attempt.class() != Class::Ok) {
+            let text =
+                format!("no change to {key:?} succeeded within {WITHIN} of recovery{}", last_result(own));
+            findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
+        }
+    }
+}
+
+/// Checks the history of the `registers`, unless its `earlier` operations already fail the check.
+fn old_values(simulation: &Simulation, registers: &SortedSet<Bytes>, earlier: usize) -> Option<Check> {
+    let Simulation { world, judge } = simulation;
+    registers.first()?;
+    let history = judge.history(world);
+    let check = |operations: &[Operation]| {
+        let own: Vec<Operation> =
+            operations.iter().filter(|it| registers.contains(&it.key)).cloned().collect();
+        check::registers(world.scenario().nodes[0].cluster, &own, judge.ghost())
+    };
+    Some(check(&history)).filter(|whole| !whole.ok && check(&history[..earlier]).ok)
+}
+
+/// Returns whether a check has found a wrong register, rather than a lack of progress.
+pub fn is_unsafe(check: &Check) -> bool {
+    check.findings.iter().any(|finding| finding.kind == WRONG_REGISTER)
 }
 
 /// Returns the strong keys that the clients have used last. A fault is most likely to have left these stuck.

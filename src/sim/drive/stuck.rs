@@ -20,11 +20,12 @@ use crate::sim::world::face::Core;
 const SHOWN: usize = 3;
 
 /// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no layout change is
-/// in progress, no client is waiting for a response, all hints and all writes from dissolved clusters have been handed
-/// over, and all replicas of each slot have identical Merkle trees.
+/// in progress, no client is waiting for a response, no delayed frame is in flight, all hints and all writes from
+/// dissolved clusters have been handed over, and all replicas of each slot have identical Merkle trees.
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
     world.waiting() == 0
+        && !world.has_late_frames()
         && world.hosts().iter().all(|host| host.is_up() || world.is_gone(host.id()))
         && nodes.iter().all(|node| node.hints() == 0 && !node.hands_over() && !node.is_rebuilding())
         && !nodes.iter().any(|node| node.is_counting() || is_changing(node))

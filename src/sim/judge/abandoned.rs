@@ -8,19 +8,27 @@
 //! The hints of a node that is declared lost before its join has ended are no excuse, because the sweeps
 //! [wait for them](crate::node::repair::leavers).
 
+use std::format;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
+use crate::base::rng::Ppm;
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
 use crate::ring::history::History;
 use crate::ring::layout::LayoutId;
+use crate::ring::placement::Placement;
+use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::Version;
 use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::disk_of;
 use crate::sim::world::World;
+use crate::sim::world::fault::FaultKind;
+
+/// The highest frame loss at which a healthy node cannot seem to be down.
+const LOSS_MAX: Ppm = Ppm(10_000);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Abandoned {
@@ -36,6 +44,24 @@ pub struct Abandoned {
     nodes: SortedSet<NodeId>,
     /// The acknowledged writes, each with the number of copies that its acknowledgement counted.
     writes: Vec<(Version, u8)>,
+}
+
+/// Reports a founder that `placement` declares lost although nothing but an operator has disturbed the cluster. The
+/// declaration would excuse the loss of its writes.
+pub fn unjustified(placement: &Placement, world: &World) -> Option<Finding> {
+    use FaultKind::{Abort, Commit, Configure, Leave, Replicas, Restart};
+    let founders = &world.hosts()[..world.scenario().founders];
+    let is_running = |node: &&NodeId| founders.iter().any(|host| host.is_up() && host.id() == **node);
+    let &node = placement.layout().lost().iter().find(is_running)?;
+    let mut begun = world.faults().iter().zip(world.effects()).filter(|(_, effect)| effect.began.is_some());
+    let is_quiet = begun.all(|(fault, _)| {
+        [Abort, Commit, Configure, Leave, Replicas, Restart].contains(&fault.action.kind())
+    });
+    let is_reliable = world.scenario().network.loss <= LOSS_MAX;
+    let text =
+        || format!("{node} was declared lost at {}, although it has never been disturbed", world.now());
+    (is_quiet && is_reliable && !world.have_faults_ended())
+        .then(|| Finding::new("healthy-given-up", text()).on([node]).at(world.now()))
 }
 
 impl Abandoned {
@@ -137,4 +163,33 @@ impl Holdings {
 /// A clock's floor also covers writes that its node has never received.
 fn has_seen(clock: &Clock, dot: Dot) -> bool {
     clock.covers(dot) && dot.series() >= clock.floor()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::{Duration, Instant};
+    use crate::sim::drive::simulation::Simulation;
+    use crate::sim::judge::ghost::newest_placement;
+    use crate::sim::scenario::Scenario;
+    use std::sync::Arc;
+
+    #[test]
+    fn only_a_fault_justifies_declaring_a_running_founder_lost() {
+        let pause = "fault = [{ pause = { at = '900ms', for = '10ms', node = 'n3' } }]";
+        for (faults, kind) in [("", Some("healthy-given-up")), (pause, None)] {
+            let text =
+                format!("cluster = {{ nodes = 3, n = 2 }}\nrun.duration = '9s'\nclients.count = 1\n{faults}");
+            let mut simulation =
+                Simulation::new(Arc::new(Scenario::read(&text, "lost").expect("a scenario")), 1);
+            simulation.run_until(Instant::ZERO + Duration::from_secs(2));
+            let placement = newest_placement(&simulation.world).expect("the cluster has formed");
+            assert!(unjustified(placement, &simulation.world).is_none());
+            let (layout, lost) = (placement.layout(), [NodeId(3)].into());
+            let next = layout.next(2, layout.members()[..2].into(), lost).expect("a valid layout");
+            let history = placement.history().followed_by(next).expect("there is room");
+            let next = Placement::during(&history, None).expect("a placement");
+            assert_eq!(unjustified(&next, &simulation.world).map(|finding| finding.kind), kind);
+        }
+    }
 }

@@ -133,7 +133,7 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
         |write: &Operation| !ghost.is_quiet() && !has_strict_client(write) && ghost.overlaps_blind_ack(write);
     let counts =
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
-    let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
+    let registers = registers(cluster, history, ghost);
     let is_strict = |operation: &Operation| {
         has_strict_client(operation) && !ghost.excuses(operation) && counts(operation)
     };
@@ -150,6 +150,11 @@ pub fn of_clients(scenario: &Scenario, history: &[Operation], was_short: bool, g
     checks.extend(sloppy);
     checks.push(registers);
     checks
+}
+
+/// Checks that the strong keys are linearizable, as far as their replicas have kept their votes.
+pub fn registers(cluster: ClusterId, history: &[Operation], ghost: &Ghost) -> Check {
+    linear::of_registers(cluster, &before_lost_votes(history, ghost))
 }
 
 /// Runs the [`safety`] checks that examine the nodes.

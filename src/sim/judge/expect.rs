@@ -84,8 +84,14 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation], stop
         time.hold(&expect.stale_time, "staleness in time", nanos, &mut findings);
         checks.push(findings.conclude("staleness", format!("{} reads as fresh as expected", time.count())));
     }
+    let has_reads = history.iter().any(|operation| matches!(operation.result, End::Found { .. }));
     checks.extend(expect.holds.iter().map(|&guarantee| {
         let mut judged = guarantee::judge(guarantee, cluster, history);
+        if judged.held == Held::Holds && !has_reads && !expect.idle {
+            let mut findings = Findings::default();
+            findings.add(|| Finding::new(NOT_MEASURED, "no read succeeded".into()));
+            return findings.conclude(guarantee.name(), String::new());
+        }
         if judged.held == Held::Undecided {
             judged.check.findings.iter_mut().for_each(|finding| finding.kind = NOT_MEASURED);
         }

@@ -67,16 +67,16 @@ impl<'a> Figures<'a> {
     /// Adds a finding for each percentile that exceeds its limit. If limits are set but nothing was measured, adds a
     /// single finding.
     pub fn hold(&self, limits: &Limits, what: &str, show: fn(u64) -> String, findings: &mut Findings) {
-        if self.0.is_empty() && limits.each() != [None; 5] {
-            findings.add(|| Finding::new(NOT_MEASURED, format!("no {what} was measured")));
-        }
         let judged = self.judged(limits);
-        let Some(found) = Percentiles::of(judged.iter().map(|(figure, _)| *figure)) else { return };
-        let (_, worst) = judged.iter().max_by_key(|(figure, _)| *figure).expect("there are percentiles");
         let apart = match limits.except.0 {
             0 => String::new(),
             except => format!(", apart from the {except} highest"),
         };
+        if judged.is_empty() && limits.each() != [None; 5] {
+            findings.add(|| Finding::new(NOT_MEASURED, format!("no {what} was measured{apart}")));
+        }
+        let Some(found) = Percentiles::of(judged.iter().map(|(figure, _)| *figure)) else { return };
+        let (_, worst) = judged.iter().max_by_key(|(figure, _)| *figure).expect("there are percentiles");
         for ((name, found), limit) in found.named().into_iter().zip(limits.each()) {
             if let Some(limit) = limit.filter(|limit| found > *limit) {
                 let text = || format!("{what}{apart}: {name} is {}, above {}", show(found), show(limit));
@@ -125,7 +125,8 @@ mod tests {
             findings.conclude("latency", String::new())
         };
         assert_eq!(check(1).detail, "latency, apart from the 1 highest: max is 8, above 5");
-        assert!(check(2).ok && check(4).ok);
+        assert!(check(2).ok);
+        assert_eq!(check(3).detail, "no latency was measured, apart from the 3 highest");
     }
 
     #[test]

@@ -6,11 +6,11 @@
 //! a second proposer is active at just the right moment. The ledger detects the violation even without such a race,
 //! because it cross-checks all replies from each replica.
 //!
-//! A replica may forget an accepted state after the layout has changed, or after the register has been deleted and
-//! swept. A replica removes the tombstone as soon as it learns of the sweep from another replica, so the ledger uses
-//! the highest floor that any replica has reported. A replica can receive a tombstone through repair without voting for
-//! it, so the ledger tracks every proposed tombstone. If a fault causes a replica to lose data silently, the ledger
-//! disregards that replica's earlier replies.
+//! A replica may forget an accepted state after a layout change has taken the register away from it, or after the
+//! register has been deleted and swept. A replica removes the tombstone as soon as it learns of the sweep from another
+//! replica, so the ledger uses the highest floor that any replica has reported. A replica can receive a tombstone
+//! through repair without voting for it, so the ledger tracks every proposed tombstone. If a fault causes a replica to
+//! lose data silently, the ledger disregards that replica's earlier replies.
 
 use std::format;
 
@@ -49,6 +49,8 @@ struct Word {
     reported: Option<RegisterBallot>,
     /// The highest ballot under which the replica has accepted a state.
     accepted: Option<RegisterBallot>,
+    /// Whether the replica has kept the register through every layout that it has adopted since its first reply.
+    has_stayed: Option<bool>,
 }
 
 impl VoteLedger {
@@ -97,6 +99,13 @@ impl VoteLedger {
         }
     }
 
+    /// Records that a replica has adopted a layout. `keeps` returns whether it must keep a register under that layout.
+    pub fn adopted(&mut self, replica: usize, keeps: impl Fn(&Bytes) -> bool) {
+        for ((_, key), word) in self.words.iter_mut().filter(|((host, _), _)| *host == replica) {
+            word.has_stayed = Some(word.has_stayed != Some(false) && keeps(key));
+        }
+    }
+
     /// Discards the replies of a replica that has silently lost data.
     pub fn excuse(&mut self, replica: usize) {
         self.words.retain(|(host, _), _| *host != replica);
@@ -140,7 +149,7 @@ impl Word {
         let is_forgotten = self.accepted.is_some_and(|accepted| {
             let is_swept = reported.is_none() && swept >= Some(accepted);
             let is_same_layout = (accepted.newest, accepted.oldest) == (ballot.newest, ballot.oldest);
-            reported < Some(accepted) && is_same_layout && !is_swept
+            reported < Some(accepted) && (is_same_layout || self.has_stayed == Some(true)) && !is_swept
         });
         if ballot >= self.promised {
             (self.promised, self.reported) = (ballot, reported);
@@ -194,8 +203,10 @@ mod tests {
         Vote(Arc<Siblings>),
         /// The replica's disk was replaced with an old copy.
         Forget,
+        /// The replica adopted a layout, under which it does or does not keep the register.
+        Adopt(bool),
     }
-    use Reply::{Forget, Promise, Vote};
+    use Reply::{Adopt, Forget, Promise, Vote};
 
     /// Checks one replica's `replies` and returns the kind of each finding.
     fn found(replies: Vec<Reply>) -> Vec<&'static str> {
@@ -206,6 +217,10 @@ mod tests {
                     (RegisterAsk::Promise(ballot), RegisterAnswer::Holds { state, is_vote: true })
                 }
                 Vote(state) => (RegisterAsk::Accept(state), RegisterAnswer::Accepted),
+                Adopt(keeps) => {
+                    ledger.adopted(2, |_| keeps);
+                    continue;
+                }
                 Forget => {
                     ledger.excuse(2);
                     continue;
@@ -236,9 +251,17 @@ mod tests {
             |reported, newest| found(vec![Vote(state(LAYOUT, 7)), Promise(ballot(newest, 9), reported)]);
         assert!(after(state(LAYOUT, 7), LAYOUT).is_empty());
         assert_eq!(after(state(LAYOUT, 6), LAYOUT), ["vote-forgotten"]);
-        assert!(after(state(LAYOUT, 6), LAYOUT + 1).is_empty(), "a layout change should excuse the loss");
         assert_eq!(after(swept(2), LAYOUT), ["vote-forgotten"]);
         assert!(after(swept(3), LAYOUT).is_empty());
+    }
+
+    #[test]
+    fn a_layout_change_excuses_only_a_replica_that_has_lost_the_register() {
+        let after = |keeps| {
+            let older = Promise(ballot(LAYOUT + 2, 9), state(LAYOUT, 6));
+            found(vec![Vote(state(LAYOUT, 7)), Adopt(keeps), Adopt(true), older])
+        };
+        assert_eq!([after(true), after(false)], [vec!["vote-forgotten"], vec![]]);
     }
 
     /// A replica removes a tombstone as soon as it learns of the sweep from another replica.

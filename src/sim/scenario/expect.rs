@@ -140,7 +140,7 @@ pub(super) fn check(file: File, stage: &Stage) -> Checked<Expect> {
         at_least: counts(&file.at_least)?,
         by: file.by.iter().map(|(name, at)| Ok((fact(name)?, at.0))).collect::<Checked<_>>()?,
         layouts: file.layouts,
-        during_change: file.during_change.iter().map(faults::kind).collect::<Checked<_>>()?,
+        during_change: file.during_change.iter().map(faults::any_kind).collect::<Checked<_>>()?,
         overhead: file.overhead.map(|share| share.0),
         slowdown: file.slowdown.map(|share| share.0),
         latency_during_change: Unhashed(file.latency_during_change.map(|limits| limits.mean(nanos))),

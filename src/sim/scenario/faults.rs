@@ -521,7 +521,10 @@ pub(super) fn swarm(typed: &Option<typed::Swarm>) -> Checked<Vec<FaultKind>> {
     let Some(swarm) = typed else { return Ok(Vec::new()) };
     let kinds = match &swarm.kinds {
         None => FaultKind::DRAWN.to_vec(),
-        Some(names) => names.iter().map(kind).collect::<Checked<Vec<_>>>()?,
+        Some(names) if names.get_ref().is_empty() => {
+            return refuse(names.span(), "no fault would be drawn".into(), "at least one kind");
+        }
+        Some(names) => names.get_ref().iter().map(kind).collect::<Checked<Vec<_>>>()?,
     };
     let without = swarm.without.iter().map(kind).collect::<Checked<Vec<_>>>()?;
     let left: Vec<FaultKind> = kinds.into_iter().filter(|kind| !without.contains(kind)).collect();
@@ -569,7 +572,14 @@ fn aim(name: &Spanned<String>) -> Checked<Aim> {
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
 }
 
-pub(super) fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
+pub(super) fn any_kind(name: &Spanned<String>) -> Checked<FaultKind> {
+    let kinds = || FaultKind::DRAWN.into_iter().chain(FaultKind::DECLARED);
+    let allowed = || kinds().map(FaultKind::name).collect::<Vec<_>>().join(", ");
+    let found = kinds().find(|kind| kind.name() == name.get_ref());
+    found.map_or_else(|| refuse(name.span(), format!("unknown fault kind {}", name.get_ref()), allowed()), Ok)
+}
+
+fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
     let found = FaultKind::DRAWN.into_iter().find(|kind| kind.name() == name.get_ref());
     let unknown = || format!("unknown random fault kind {}", name.get_ref());
     let allowed = || FaultKind::DRAWN.map(FaultKind::name).join(", ");

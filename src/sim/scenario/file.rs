@@ -46,6 +46,7 @@ pub(super) enum Family {
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub name: Option<String>,
+    pub edition: Option<Spanned<u8>>,
     /// Set only until [`swarm`](super::swarm) has generated the values that the file omits.
     pub draw: Option<Draw>,
     pub cluster: Cluster,
@@ -122,8 +123,6 @@ pub(super) struct Run {
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,
-    #[serde(default)]
-    pub legacy: bool,
     pub entropy: Option<As<Hash64>>,
     pub timing: Option<Vec<super::timing::ListedChoice>>,
 }

@@ -5,6 +5,7 @@ use std::vec::Vec;
 use std::{format, vec};
 
 use super::checked::{Checked, MINUTE, between, refuse, value, within, word};
+use super::edition::Edition;
 use super::faults::{Stage, adversary, rates, swarm};
 use super::file::{self, File};
 use super::limits;
@@ -54,7 +55,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
             "more than 0s, at most 24h",
         );
     }
-    let casualties = file.run.casualties.as_ref();
+    let (casualties, edition) = (file.run.casualties.as_ref(), Edition::of(file.edition.as_ref())?);
     let dying = casualties.iter().flat_map(|it| &it.nodes);
     let scenario = Scenario {
         founders,
@@ -76,10 +77,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         entropy: Entropy(file.run.entropy.map(|entropy| entropy.0.0)),
         step: file.cluster.step.as_ref().map(step).transpose()?,
         clocks: clocks(&file.clocks)?,
-        clients: paced(
-            super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,
-            file.run.legacy,
-        ),
+        clients: paced(super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?, edition),
         faults: {
             let mut faults = Stage { nodes: &nodes, duration }.faults(file.fault)?;
             faults.extend(link_faults(&file.network, nodes.len())?);
@@ -89,7 +87,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         swarm: swarm(&file.swarm)?,
         adversary: file.adversary.as_ref().map(adversary).transpose()?,
         unrestricted: file.run.unrestricted,
-        legacy: file.run.legacy,
+        edition,
         expect: super::expect::check(file.expect, &Stage { nodes: &nodes, duration })?,
         regression: file.regression.map(regression).transpose()?,
         nodes,
@@ -103,10 +101,10 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
     Ok(scenario)
 }
 
-fn paced(mut plans: Vec<ClientPlan>, is_legacy: bool) -> Vec<ClientPlan> {
+fn paced(mut plans: Vec<ClientPlan>, edition: Edition) -> Vec<ClientPlan> {
     for plan in &mut plans {
         if let Pace::Open { catches_up, .. } = &mut plan.pace {
-            *catches_up = !is_legacy;
+            *catches_up = edition >= Edition::Second;
         }
     }
     plans

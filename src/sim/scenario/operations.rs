@@ -19,6 +19,8 @@ use crate::base::time::{Duration, Instant};
 use crate::sim::world::operation::Kind;
 use crate::sim::world::workload::script::{Carried, Listed};
 
+const LIFETIME_MAX: Duration = Duration::from_secs(3_653 * 86_400);
+
 const CLIENTS_MAX: u32 = 10_000;
 
 /// One listed operation. Its fields have the same names as in a history file.
@@ -90,6 +92,13 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
             spanned.span(),
             "this operation cannot set an expiry time".into(),
             "a put or an expire",
+        );
+    }
+    if let Some(spanned) = operation.expires.as_ref().filter(|&it| value(it) > LIFETIME_MAX) {
+        return refuse(
+            spanned.span(),
+            "the clocks cannot represent this expiry time".into(),
+            "at most ten years",
         );
     }
     Ok(Listed {

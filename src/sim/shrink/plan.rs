@@ -17,9 +17,10 @@ use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
 
 /// The order of tables in a file, and of keys on a line. Unlisted keys follow in alphabetical order.
-const ORDER: [&str; 23] = [
-    "name", "run", "cluster", "limits", "storage", "network", "disk", "clocks", "clients", "fault", "expect",
-    "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes", "again",
+const ORDER: [&str; 24] = [
+    "name", "edition", "run", "cluster", "limits", "storage", "network", "disk", "clocks", "clients",
+    "fault", "expect", "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes",
+    "again",
 ];
 
 /// The tables whose settings can be removed. The cluster settings and the clients' request settings are kept, because

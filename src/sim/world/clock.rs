@@ -1,8 +1,9 @@
 //! A node's two clocks, which deviate from virtual time and from each other.
 //!
-//! Both clocks have an offset and a drift drawn from the seed. The monotonic clock starts at an arbitrary value and
-//! runs slightly fast or slow; the wall clock is off by at most the scenario's limit. These differences expose code
-//! that compares readings from two nodes, or from a node's two clocks.
+//! Both clocks have an offset and a drift drawn from the seed. The monotonic clock runs slightly fast or slow; the
+//! wall clock is off by at most the scenario's limit. These differences expose code that compares readings from two
+//! nodes, or from a node's two clocks. As in a real node, the monotonic clock starts at zero in each process, except
+//! that half of the nodes begin the run as if they had been up for days.
 //!
 //! A clock fault is an offset, a jump, a drift or a freeze, and affects one of the two clocks. A monotonic clock never
 //! goes backwards.
@@ -123,6 +124,8 @@ pub struct Clock {
     wall_rate: u64,
     wall_offset: i64,
     mono_offset: u64,
+    /// The reading of `mono` that the current process takes for zero.
+    origin: u64,
     faults: Vec<(usize, Which, ClockFault)>,
     past: Vec<Stretch>,
 }
@@ -147,22 +150,33 @@ impl Clock {
             wall_rate,
             wall_offset,
             mono_offset,
+            origin: 0,
             faults: Vec::new(),
             past: Vec::new(),
+        }
+    }
+
+    /// Starts the monotonic clock of a new process.
+    pub fn restart(&mut self, now: Instant, is_first: bool) {
+        if !is_first || self.mono_offset.is_multiple_of(2) {
+            self.origin = self.mono.read(now);
         }
     }
 
     /// Returns the readings of both clocks at virtual time `at`, which must not precede the last change to either
     /// clock.
     pub fn read(&self, at: Instant) -> Now {
-        Now { mono: Instant(self.mono.read(at)), wall: WallTime(self.wall.read(at)) }
+        Now {
+            mono: Instant(self.mono.read(at).saturating_sub(self.origin)),
+            wall: WallTime(self.wall.read(at)),
+        }
     }
 
     /// Returns the earliest virtual time at which the monotonic clock reads `mono` or later, or `None` if the clock is
     /// frozen at an earlier reading.
     pub fn when(&self, mono: Instant) -> Option<Instant> {
         let Line { since, shown, rate } = self.mono;
-        let span = u128::from(mono.0.saturating_sub(shown));
+        let span = u128::from(mono.0.saturating_add(self.origin).saturating_sub(shown));
         if span > 0 && rate == 0 {
             return None;
         }

@@ -105,10 +105,25 @@ pub struct SimDisk {
     faulty: Faulty,
     /// Whether syncs are stalled. A node that asks does not start a blocking sync.
     pub hangs: bool,
+    /// The first call that would have blocked a real node because the disk hung.
+    pub blocking: Option<Blocking>,
     /// Whether a restore has ever [mixed](mixture) this disk's files.
     pub is_mixed: bool,
     /// The page cache if the disk is cold, or `None` if all data is in memory.
     pub cache: Option<PageCache>,
+}
+
+/// A call for which the real runtime waits until the disk has caught up.
+#[derive(Clone, Copy, Debug, Hash)]
+pub struct Blocking(&'static str, Option<FileName>);
+
+impl core::fmt::Display for Blocking {
+    fn fmt(&self, f: &mut core::fmt::Formatter) -> core::fmt::Result {
+        match self {
+            Blocking(verb, Some(file)) => write!(f, "{verb} the file {file}"),
+            Blocking(verb, None) => write!(f, "{verb} the directory"),
+        }
+    }
 }
 
 /// An unreadable position in a file.
@@ -351,6 +366,16 @@ impl SimDisk {
         Ok(self.inodes.get_mut(&inode).expect("every directory entry refers to a file"))
     }
 
+    /// Notes a call that blocks if the disk hangs, unless it concerns a file of one of the `exempt` kinds. The reserve
+    /// is always exempt: a probe before each attempt to restore it would slow down every rejected write.
+    fn wait(&mut self, verb: &'static str, file: Option<FileName>, exempt: &[FileKind]) {
+        if self.hangs
+            && file.is_none_or(|file| file.kind != FileKind::Reserve && !exempt.contains(&file.kind))
+        {
+            self.blocking.get_or_insert(Blocking(verb, file));
+        }
+    }
+
     fn alive(&self) -> Result<(), DiskError> {
         if self.failing { Err(DiskError::Io) } else { Ok(()) }
     }
@@ -419,6 +444,7 @@ fn apply(names: &mut SortedMap<FileName, u64>, change: NameChange) {
 
 impl Disk for SimDisk {
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
+        self.wait("read", Some(file), &[FileKind::Table]);
         self.alive()?;
         self.check_read(file, offset, buffer.len() as u64)?;
         let read = self.content(file)?.read_at(offset, buffer);
@@ -431,11 +457,13 @@ impl Disk for SimDisk {
     }
 
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
+        self.wait("measured", Some(file), &[FileKind::Table]);
         self.alive()?;
         Ok(self.content(file)?.len())
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
+        self.wait("wrote", Some(file), &[FileKind::Wal, FileKind::Manifest]);
         self.extend(file, data.len(), |inode, len| inode.append(&data[..len]))
     }
 
@@ -445,6 +473,8 @@ impl Disk for SimDisk {
     }
 
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
+        // A running node truncates a log only after an append has failed, so the disk has just responded.
+        self.wait("truncated", Some(file), &[FileKind::Wal, FileKind::Manifest]);
         self.mutate()?;
         let inode = self.inode_mut(file)?;
         assert!(len <= inode.content().len(), "truncation must not extend a file");
@@ -453,6 +483,7 @@ impl Disk for SimDisk {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
+        self.wait("renamed", Some(from), &[]);
         self.mutate()?;
         let inode = self.inode(from)?;
         self.change_names(std::vec![(from, None), (to, Some(inode))]);
@@ -460,6 +491,7 @@ impl Disk for SimDisk {
     }
 
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
+        self.wait("removed", Some(file), &[FileKind::Wal, FileKind::Table]);
         self.mutate()?;
         self.inode(file)?;
         self.change_names(std::vec![(file, None)]);
@@ -467,6 +499,7 @@ impl Disk for SimDisk {
     }
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
+        self.wait("listed", None, &[]);
         self.alive()?;
         Ok(self.names.keys().copied().collect())
     }
@@ -484,6 +517,7 @@ impl Disk for SimDisk {
     }
 
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError> {
+        self.wait("synced", if let SyncTarget::File(file) = target { Some(file) } else { None }, &[]);
         let mark = self.begin_sync(target)?;
         self.finish_sync(mark);
         Ok(())

@@ -405,7 +405,7 @@ proptest! {
         request in long_request(),
     ) {
         let [mut whole, ..] = replicas(if is_set { &[] } else { &acts });
-        for member in ["c", "a", "d"].into_iter().filter(|_| is_set) {
+        for member in ["c", "a", "d", "b"].into_iter().filter(|_| is_set) {
             edit(&mut whole, by(2), &top(Update::Add(member.into())));
         }
         let mut stepwise = whole.clone();
@@ -517,4 +517,14 @@ fn a_replica_reports_concurrent_increments_when_an_increment_arrives_out_of_orde
         merged(&other, &second).beside(&first).expect("the first increment has not seen the other actor");
     let result = first.counted_with(&beside, first.parts()[0].dot, &top(Update::Count(1))[0]);
     assert_eq!(result, 11, "the result must include the other actor's increment but not the later one");
+}
+
+#[test]
+fn an_increment_returns_its_own_sum_although_a_delete_has_overtaken_its_acknowledgement() {
+    let (mut first, increment) = (Siblings::default(), top(Update::Count(7)));
+    edit(&mut first, by(1), &increment);
+    let mut later = first.clone();
+    later.put(by(1), None, None);
+    edit(&mut later, by(1), &top(Update::Count(2)));
+    assert_eq!(first.counted_with(&later, first.parts()[0].dot, &increment[0]), 7);
 }

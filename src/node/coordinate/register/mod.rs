@@ -475,9 +475,12 @@ impl Registers {
         tasks.iter().filter_map(|op| self.tasks.get(op)).any(|task| task.request.command.is_write())
     }
 
-    /// Returns whether any client is still waiting for a register's current round.
+    /// Returns whether any client is still waiting for a register's current round. The search starts at the end,
+    /// because thousands of tasks may be timing out from the front.
     fn has_open_task(&self, key: &Bytes) -> bool {
-        self.rounds.get(key).is_some_and(|round| round.tasks.iter().any(|op| self.tasks.contains_key(op)))
+        self.rounds
+            .get(key)
+            .is_some_and(|round| round.tasks.iter().rev().any(|op| self.tasks.contains_key(op)))
     }
 
     /// Returns whether a task of a register's current round has used up a good part of its timeout.
@@ -573,7 +576,9 @@ impl Registers {
             return answer(task.asker, Outcome::Rejected(Rejection::Forming), ctx);
         };
         answer(task.asker, failed(&task, &round.poll), ctx);
-        round.next.retain(|&queued| queued != op);
+        if let Some(queued) = round.next.iter().position(|&queued| queued == op) {
+            round.next.remove(queued);
+        }
         // The queued tasks get a round of their own, because this round resends its query less and less often.
         if !self.has_open_task(key)
             && let Some(round) = self.close(key, ctx)

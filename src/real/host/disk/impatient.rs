@@ -21,11 +21,13 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::open::lock;
 use crate::real::host::disk::traffic::LogTraffic;
 
-/// How long the node waits for an append or a probe.
+/// How long the node waits for an append, or for a probe of a disk that is usually fast.
 const PATIENCE: Duration = Duration::from_millis(100);
 /// How long a slow disk counts as responsive after a probe has finished. A vote on a layout needs several syncs in a
 /// row, so it could never succeed if each of them had to be retried after its own probe.
 const TRUST: Duration = Duration::from_secs(5);
+/// The longest probe that counts as the usual pace of a slow disk, rather than as a hang.
+const SLOW_MAX: Duration = Duration::from_millis(500);
 
 type Call = Box<dyn FnOnce(&mut RealDisk) + Send>;
 
@@ -59,6 +61,10 @@ struct Expected {
     probe: Option<Receiver<Instant>>,
     /// The time at which a slow probe finished.
     trusted_since: Option<Instant>,
+    probe_began: Option<Instant>,
+    /// How long the previous probe took, unless the disk hung. A caller that asks rarely would never find a slow disk
+    /// responsive if each probe had the same patience.
+    usual: Duration,
 }
 
 fn is_appended_to(file: FileName) -> bool {
@@ -202,6 +208,8 @@ impl Disk for Impatient {
                 Err(TryRecvError::Empty) => return false,
                 finished => finished.ok(),
             };
+            let took = finished.zip(expected.probe_began).map(|(finished, began)| finished - began);
+            expected.usual = took.filter(|&took| took <= SLOW_MAX).unwrap_or_default();
             // The node may ask again only much later, when the disk hangs anew.
             (expected.probe, expected.trusted_since) = (None, finished.filter(|at| at.elapsed() < TRUST));
             if expected.trusted_since.is_some() {
@@ -211,7 +219,7 @@ impl Disk for Impatient {
         }
         let log = expected.lens.keys().rfind(|file| file.kind == FileKind::Wal);
         let Some(target) = log.map(|&log| SyncTarget::File(log)) else { return true };
-        let (done, probe) = mpsc::channel();
+        let ((done, probe), began) = (mpsc::channel(), Instant::now());
         // If this sync fails, so does every later sync of the log.
         self.queue(move |disk| {
             let _remembered = disk.sync(target);
@@ -219,8 +227,12 @@ impl Disk for Impatient {
             disk.touch();
             done.send(Instant::now()).unwrap_or(());
         });
-        let has_finished = probe.recv_timeout(PATIENCE) != Err(RecvTimeoutError::Timeout);
-        (expected.probe, expected.trusted_since) = ((!has_finished).then_some(probe), None);
+        let has_finished =
+            probe.recv_timeout(PATIENCE.max(2 * expected.usual)) != Err(RecvTimeoutError::Timeout);
+        (expected.probe_began, expected.usual) = (Some(began), began.elapsed().min(SLOW_MAX));
+        let is_slow = has_finished && expected.usual > PATIENCE;
+        (expected.probe, expected.trusted_since) =
+            ((!has_finished).then_some(probe), is_slow.then(Instant::now));
         expected.is_late &= !has_finished;
         has_finished
     }

@@ -4,6 +4,7 @@ use crate::disk::{FileKind, FileName};
 use crate::node::forwarding::Forwarding;
 use crate::node::request::{Command, Options, Request};
 use crate::node::wire::{Sender, VERSION};
+use crate::ring::token::slot_of;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -126,6 +127,19 @@ fn the_oldest_input_goes_ahead_at_each_limit() {
         }
         assert_eq!(rig.released(), [1]);
     }
+}
+
+#[test]
+fn a_slow_disk_sheds_the_pages_of_a_comparison() {
+    let mut rig = Rig::new();
+    let want = Exchange::Want { slot: slot_of(b"a"), keys: ["a".into()].into() };
+    let (page, prefetch) = (frame(2, Message::Exchange(want.into())), &mut |_: &Input| Some(range("a")));
+    assert!(rig.parked.admit(page, Duration::ZERO, rig.now, prefetch).is_none());
+    for _ in 0..4 {
+        rig.now += PATIENCE;
+        assert_eq!(rig.load("other"), [0; 0]);
+    }
+    assert!(rig.parked.is_empty());
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub fn doubts(members: &[Value]) -> String {
     });
     let late = marked(members, "stores_late").map(|nodes| {
         format!(
-            "this node's latest write was not stored in time by {nodes}: check the network and their disks\n"
+            "a recent write of this node was not stored in time by {nodes}: check the network and their disks\n"
         )
     });
     let up: Vec<Value> = members.iter().filter(|member| member["state"] == "up").cloned().collect();

@@ -46,7 +46,8 @@ impl KeyCheck for ContextCheck {
     fn examine(&mut self, key: &Writes) {
         // Some dots belong to no write in the history: deleting a counter uses more than one dot, and nodes delete
         // expired values automatically.
-        let has_more = key.operations.iter().any(|one| one.kind.is_edit() || one.lifetime.is_some());
+        let edits = key.writes.iter().filter(|write| write.operation.kind.is_edit());
+        let exact_until = edits.map(|edit| edit.began).fold(key.first_expiry(), Instant::min);
         for (operation, clock) in key.responses() {
             self.contexts += 1;
             let Some(clock) = clock else {
@@ -55,7 +56,7 @@ impl KeyCheck for ContextCheck {
                 continue;
             };
             let wrong = wrong_dot(key.cluster, operation, clock, key.dots())
-                .or_else(|| unwritten(operation, clock, key.dots(), has_more));
+                .or_else(|| unwritten(operation, clock, key.dots(), exact_until));
             if let Some(wrong) = wrong {
                 self.findings.add(|| wrong);
             }
@@ -92,14 +93,14 @@ fn wrong_dot(cluster: ClusterId, write: &Operation, clock: &Clock, dots: &Dots) 
 }
 
 /// Returns a finding if a response context covers writes that did not exist when the context was issued.
-fn unwritten(operation: &Operation, clock: &Clock, dots: &Dots, has_more: bool) -> Option<Finding> {
+fn unwritten(operation: &Operation, clock: &Clock, dots: &Dots, exact_until: Instant) -> Option<Finding> {
     let end = operation.end.unwrap_or(Instant(u64::MAX));
     if let Some((_, later)) = dots.latest(clock).filter(|(began, _)| *began > end) {
         let text = format!("{operation} returned a context that covers a later write: {later}");
         return Some(Finding::new("from-the-future", text).by(operation).by(later));
     }
     let (anonymous, unknown) = (dots.anonymous(clock), dots.unknown(end));
-    (anonymous > unknown && !has_more).then(|| {
+    (anonymous > unknown && end < exact_until).then(|| {
         let text = format!(
             "{operation} returned a context covering more unacknowledged writes ({anonymous}) than exist ({unknown})"
         );

@@ -25,8 +25,7 @@
 //! series. If a sweep removes a tombstone too early, the [`visibility`](super::visibility) check detects any deleted
 //! value that reappears.
 //!
-//! Nodes delete expired values, so versions with an expiry may be absent. The [`visibility`](super::visibility) check
-//! detects values that disappear too early.
+//! Nodes delete expired values, so a version may be absent once its expiry time may have passed.
 //!
 //! For edits of convergent types, and for deletes of edited keys, only the clock is checked here;
 //! [`types`](super::types) checks the values. A floor covers any old write, and a write may vanish along with the
@@ -80,11 +79,12 @@ pub fn check(
                 findings.add(|| Finding::new(kind, format!("{write}: {}", why())).by(write));
             }
         };
-        acknowledged += check_key(cluster, key.name, &key.operations, &held, hinted, judge);
+        acknowledged += check_key(cluster, key.name, &key.operations, (&held, hinted, probe.at), judge);
         // The `visibility` check reports the values that have vanished from a read.
         Sightings::of(&key, quorums, ghost, &mut Findings::default()).check_held(
             &held,
             hinted,
+            probe.at,
             &mut findings,
         );
     }
@@ -105,8 +105,7 @@ fn check_key(
     cluster: ClusterId,
     key: &Bytes,
     operations: &[&Operation],
-    held: &Siblings,
-    hinted: &[Clock],
+    (held, hinted, now): (&Siblings, &[Clock], Instant),
     mut judge: impl FnMut(&Operation, &'static str, &dyn Fn() -> String),
 ) -> u64 {
     let writes: Vec<&Operation> = operations.iter().copied().filter(|one| one.is_write()).collect();
@@ -129,13 +128,14 @@ fn check_key(
             judge(write, TWICE, &|| format!("another write has the same dot {dot}"));
         }
         let is_cleared = write.put().is_none() && (dot.series() < held.clock().floor() || has_expired);
+        let may_have_expired = write.lifetime.is_some_and(|lifetime| lifetime.sure_until_ns <= now.0);
         if !held.clock().covers(dot) {
             if hinted.iter().any(|clock| clock.covers(dot)) {
                 continue;
             }
             is_reported |= !replaces_all;
             judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
-        } else if !held.holds(dot) && !replaces_all && !is_cleared && write.lifetime.is_none() {
+        } else if !held.holds(dot) && !replaces_all && !is_cleared && !may_have_expired {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes, held));
             if !known.to_another(dot, || first_try(write, &writes).start)
                 && !known.by_another_try(write, operations)

@@ -93,8 +93,12 @@ fn without_local_quorums(options: &Options, config: &Config) -> Options {
     Consistency { r: free(all.r), pr: free(all.pr), w: free(all.w), pw: free(all.pw), dw, ..all }.into()
 }
 
-/// Returns the kind and text of a finding if a read found no trace of its key although no replica answered.
+/// Returns the kind and text of a finding if a read found no trace of its key although no replica answered, or if it
+/// lacks the context that every simulated client asks for. The other checks would skip such a read.
 fn denied(read: &Operation, scenario: &Scenario) -> Option<(&'static str, String)> {
+    if matches!(&read.result, End::Found { context, .. } if context.is_empty()) {
+        return Some(("no-context", "returned no context".into()));
+    }
     let End::Found { sources: Sources { replicas: 0, .. }, context, .. } = &read.result else { return None };
     let seen = context::open(scenario.nodes[0].cluster, &read.key, context).ok()?;
     seen.is_empty().then(|| ("denied-by-stand-ins", "found nothing, but no replica had answered".into()))

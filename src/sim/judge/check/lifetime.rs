@@ -56,12 +56,14 @@ fn find_hidden(history: &[&Operation], findings: &mut Findings) {
             earlier.push((write, earlier.last().map_or(0, |&(last, ended)| ended.max(end(last)))));
         }
     }
+    // The margin depends only on the clocks.
+    let any_lifetime = history.iter().find_map(|one| one.lifetime);
     for read in history {
         let End::Found { values, is_deleted, .. } = &read.result else { continue };
         let Some(writes) = writes.get(&read.key) else { continue };
         let begun = writes.partition_point(|(write, _)| Some(write.start) <= read.end);
         let Some(&(last, others_ended)) = writes[..begun].last() else { continue };
-        let Some(lifetime) = last.lifetime else { continue };
+        let Some(lifetime) = last.lifetime.or(any_lifetime) else { continue };
         let rank = values.iter().position(|value| Some(value) == last.put());
         if others_ended.saturating_add(lifetime.margin()) < last.start.0
             && rank.is_some_and(|rank| rank > 0 || *is_deleted)

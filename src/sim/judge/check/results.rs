@@ -30,12 +30,11 @@ pub fn check(
         for (edit, (_, operation, result)) in acknowledged.into_iter().filter(|one| counts(one.1.1)) {
             results += 1;
             let known = |other: &Edit| match other.acknowledged {
-                _ if core::ptr::eq(other, edit) => Known::Yes,
                 _ if other.tries == 0 || operation.end.is_some_and(|end| other.start > end) => Known::No,
                 Some((_, earlier, _)) if must_observe(earlier, operation) => Known::Yes,
                 _ => Known::Maybe,
             };
-            key.judge_sum(result, known, &mut |wrong| findings.add(|| wrong.found_by(operation)));
+            key.judge_sum(edit, result, known, &mut |wrong| findings.add(|| wrong.found_by(operation)));
         }
     }
     let looked_at =

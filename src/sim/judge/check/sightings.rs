@@ -59,14 +59,14 @@ impl<'w, 'a> Sightings<'w, 'a> {
         sightings
     }
 
-    /// Checks the data that the replicas hold at the end of the run. Some writes may still be waiting in `hints`.
-    pub fn check_held(mut self, held: &Siblings, hints: &[Clock], findings: &mut Findings) {
+    /// Checks the data that the replicas hold at time `now`. Some writes may still be waiting in `hints`.
+    pub fn check_held(mut self, held: &Siblings, hints: &[Clock], now: Instant, findings: &mut Findings) {
         if self.latest.is_empty() {
             return;
         }
         let values: Vec<Bytes> = held.versions().iter().filter_map(|version| version.value.clone()).collect();
         let key = self.key;
-        self.compare(held.clock(), &values, Instant(u64::MAX), |lost| {
+        self.compare(held.clock(), &values, now, |lost| {
             findings.add(|| lost.held_in(key.name));
         });
         let mut known = held.clock().clone();
@@ -133,6 +133,7 @@ mod tests {
         Sightings::of(&key, Quorums::Of { n }, &Ghost::default(), &mut findings).check_held(
             &sample.held,
             &[],
+            Instant(u64::MAX),
             &mut findings,
         );
         findings.conclude("test", "".into()).findings.iter().map(|finding| finding.kind).collect()

@@ -53,7 +53,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
             let (End::Found { values, context, .. }, Some(end)) = (&read.result, read.end) else { continue };
             let Ok(clock) = context::open(cluster, &read.key, context) else { continue };
             reads += 1;
-            let shown = Shown { clock: &clock, end, ..key.told(values) };
+            let shown = key.told(values, key.reader(&clock, end));
             let found = &mut |wrong: Finding| findings.add(|| wrong.found_by(read));
             match &elements {
                 None => key.judge(cluster, &shown, found),
@@ -76,8 +76,8 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<
             _ => None,
         });
         let sum = Counter::of(held.parts().iter()).value();
-        let (end, members) = (Instant(u64::MAX), Some(members.collect()));
-        let shown = Shown { clock: held.clock(), end, sum: Some(sum.unwrap_or(0)), members };
+        let (sum, members) = (Some(sum.unwrap_or(0)), Some(members.collect()));
+        let shown = Shown { sum, members, ..key.reader(held.clock(), Instant(u64::MAX)) };
         let found = &mut |wrong: Finding| findings.add(|| wrong.held_in(name));
         if key.is_simple() {
             key.judge(cluster, &shown, found);
@@ -110,11 +110,12 @@ fn edited(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
 impl Edits<'_> {
     /// Returns the sum or the members that a reader saw. If the key could be either a counter or a set, a non-numeric
     /// value counts as a member.
-    fn told<'v>(&self, values: &'v [Bytes]) -> Shown<'v> {
+    fn told<'v>(&self, values: &'v [Bytes], reader: Shown<'v>) -> Shown<'v> {
         let number =
             |value: &Bytes| core::str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok());
         let counts = self.of_kind(Kind::Incr).next().is_some();
-        let contains = self.edits.iter().any(|edit| matches!(edit.kind, Kind::Sadd | Kind::Srem));
+        let mut of_sets = self.edits.iter().filter(|edit| matches!(edit.kind, Kind::Sadd | Kind::Srem));
+        let contains = of_sets.any(|edit| !counts || edit.known(&reader) != Known::No);
         let sum = match values {
             [] => Some(0),
             [value] => number(value),
@@ -122,8 +123,7 @@ impl Edits<'_> {
         };
         let is_sum = counts && sum.is_some() && !(contains && values.is_empty());
         let members = (contains && !is_sum).then(|| values.iter().collect());
-        let clock = const { &Clock::EMPTY };
-        Shown { clock, end: Instant::ZERO, sum: sum.filter(|_| is_sum), members }
+        Shown { sum: sum.filter(|_| is_sum), members, ..reader }
     }
 
     fn judge(&self, cluster: ClusterId, shown: &Shown, found: &mut dyn FnMut(Finding)) {
@@ -140,12 +140,19 @@ impl Edits<'_> {
         }
     }
 
-    /// Checks a sum. `known` returns whether it reflects an edit. A delete may have removed any increment that began
-    /// before the delete had ended.
-    pub fn judge_sum(&self, sum: i64, known: impl Fn(&Edit) -> Known, found: &mut dyn FnMut(Finding)) {
+    /// Checks the sum that the increment `own` returned. `known` returns whether it reflects another edit. A delete may
+    /// have removed any other increment that began before the delete had ended.
+    pub fn judge_sum(
+        &self,
+        own: &Edit,
+        sum: i64,
+        known: impl Fn(&Edit) -> Known,
+        found: &mut dyn FnMut(Finding),
+    ) {
         let deletes = self.of_kind(Kind::Delete).filter(|delete| known(delete) != Known::No);
         let ended = deletes.map(Edit::ended).max();
         let left = |step: &Edit| match known(step) {
+            _ if core::ptr::eq(step, own) => Known::Yes,
             Known::Yes if ended >= Some(step.start) => Known::Maybe,
             known => known,
         };
@@ -173,7 +180,7 @@ impl Edits<'_> {
         removals: &Removals,
         found: &mut dyn FnMut(Finding),
     ) {
-        let is_known = |add: &&Edit| add.known(shown.clock, shown.end) != Known::No;
+        let is_known = |add: &&Edit| add.known(shown) != Known::No;
         let is_added = |edits: &Vec<usize>| self.among(edits, Kind::Sadd).any(|add| is_known(&add));
         for member in members.iter().filter(|member| !self.members.get(*member).is_some_and(is_added)) {
             let text = format!("{}, which was never added", member.escape_ascii());
@@ -186,7 +193,7 @@ impl Edits<'_> {
             let Some(first) = adds.clone().next() else { continue };
             let stays = |add: &&Edit| {
                 removals.leave(add, shown) == Known::Yes
-                    && !removes.clone().any(|remove| remove.may_remove(add, shown.clock, shown.end))
+                    && !removes.clone().any(|remove| remove.may_remove(add, shown))
             };
             let member_text = member.escape_ascii();
             if !members.contains(member) {

@@ -11,14 +11,15 @@
 //! the value, because replicas always receive clocks and versions together. The rule therefore holds for every read,
 //! regardless of quorum size or failures.
 //!
-//! [`Sightings`] limit how long a write without a response can serve as an excuse.
-//! [`context`](super::context) checks that the contexts themselves are correct.
+//! [`Sightings`] limit how long a write without a response can serve as an excuse, and equal contexts must come with
+//! equal values. [`context`](super::context) checks that the contexts themselves are correct.
 
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::sorted::SortedMap;
+use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -50,6 +51,9 @@ impl VisibilityCheck {
     /// Compares each read of a key with the earlier responses.
     pub fn follow(&mut self, key: &Writes, quorums: Quorums, ghost: &Ghost) {
         Sightings::of(key, quorums, ghost, &mut self.findings);
+        if !ghost.may_have_lost_reads(key.name) {
+            compare_equal_contexts(key, &mut self.findings);
+        }
     }
 }
 
@@ -59,7 +63,7 @@ impl KeyCheck for VisibilityCheck {
             return;
         }
         let mut standing = Standing { puts: key.puts().collect(), replaced_by: SortedMap::new() };
-        let expires = key.writes.iter().any(|write| write.operation.lifetime.is_some());
+        let first_expiry = key.first_expiry();
         for (read, clock) in key.responses() {
             let (End::Found { values, is_deleted, .. }, Some(end), Some(clock)) =
                 (&read.result, read.end, clock)
@@ -70,7 +74,7 @@ impl KeyCheck for VisibilityCheck {
             let known = Known { clock, end, anonymous: key.dots().may_cover_unknown(clock, end), values };
             standing.check(key, read, &known, &mut self.findings);
             check_covered(key, read, clock, &mut self.findings);
-            if *is_deleted && !values.is_empty() && !expires && !key.may_have_tombstone(&known) {
+            if *is_deleted && !values.is_empty() && end < first_expiry && !key.may_have_tombstone(&known) {
                 let text = || {
                     format!("{read} reported the key as deleted, but observed no delete that still stands")
                 };
@@ -141,6 +145,33 @@ fn check_put<'w, 'a>(
         });
     }
     by
+}
+
+/// Checks that reads with the same context return the same values. The rule needs no write's dot, so it also covers
+/// writes of unknown outcome. It ends once a value may expire or a request is retried, because either can change the
+/// values without a new dot.
+fn compare_equal_contexts(key: &Writes, findings: &mut Findings) {
+    // If every write has been answered, the other rules are exact for plain values.
+    let is_plain = key.is_plain();
+    if is_plain && key.writes.iter().all(|write| write.dot.is_some()) {
+        return;
+    }
+    let retries = key.writes.iter().filter(|write| write.is_retried && write.began < write.operation.start);
+    let until = retries.map(|retry| retry.operation.start).fold(key.first_expiry(), Instant::min);
+    let mut earlier = SortedMap::new();
+    for (read, clock) in key.responses().filter(|(read, _)| read.end.is_some_and(|end| end < until)) {
+        let End::Found { values, context, .. } = &read.result else { continue };
+        // An unacknowledged edit may still arrive after a sweep, whose floor already covers its dot.
+        if !is_plain && clock.is_none_or(|clock| clock.floor() > 1) {
+            continue;
+        }
+        if let Some((other, others)) = earlier.insert(context, (read, values))
+            && (values.len() != others.len() || values.iter().any(|value| !others.contains(value)))
+        {
+            let text = || format!("{read} returned the same context as {other}, but other values");
+            findings.add(|| Finding::new("same-context", text()).by(read).by(other));
+        }
+    }
 }
 
 /// Checks that a read's context covers the values that the read returned.

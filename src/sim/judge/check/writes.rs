@@ -12,7 +12,7 @@ use crate::base::id::{ClusterId, RequestId};
 use crate::base::limits::DONE_MAX;
 use crate::base::map::Map;
 use crate::base::sorted::{OrderBy, SortedSet};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
@@ -56,6 +56,8 @@ pub struct Writes<'a> {
     pub operations: Vec<&'a Operation>,
     /// The writes, sorted by start time. All write indices refer to this list.
     pub writes: Vec<Write<'a>>,
+    /// The longest time that an acknowledged write took.
+    longest: Duration,
     dots: OnceCell<Dots<'a>>,
     responses: OnceCell<Vec<Response<'a>>>,
     /// Whether the store still remembers every request for this key. After [`DONE_MAX`] other requests, the store
@@ -100,7 +102,10 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> impl Iterator<Item = W
         let mut writes: Vec<Write> = operations.iter().copied().filter(counts).map(write).collect();
         writes.order_by_key(|write| write.operation.start);
         let (dots, responses, by_value) = Default::default();
-        Writes { cluster, name, operations, writes, dots, responses, remembers, by_value }
+        let acknowledged = operations.iter().filter(|write| write.dot().is_some());
+        let longest = acknowledged.filter_map(|write| Some(write.end?.since(write.start))).max();
+        let longest = longest.unwrap_or(Duration::ZERO);
+        Writes { cluster, name, operations, writes, longest, dots, responses, remembers, by_value }
     })
 }
 
@@ -128,6 +133,12 @@ impl<'a> Writes<'a> {
     pub fn is_plain(&self) -> bool {
         let is_edited = self.writes.iter().any(|write| write.operation.kind.is_relative());
         !is_edited && self.operations.iter().any(|operation| operation.is_write())
+    }
+
+    /// Returns the earliest time at which a value of the key may expire.
+    pub fn first_expiry(&self) -> Instant {
+        let lifetimes = self.writes.iter().filter_map(|write| write.operation.lifetime);
+        Instant(lifetimes.map(|lifetime| lifetime.sure_until_ns).min().unwrap_or(u64::MAX))
     }
 
     pub fn dots(&self) -> &Dots<'a> {
@@ -192,12 +203,19 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the indices of the writes that replaced version `dot`, which write `number` created. The list contains
-    /// at most `REPLACERS` writes, all with known dots. The search examines only writes that started later, because a
-    /// context is issued after the writes that it covers.
+    /// at most `REPLACERS` writes, all with known dots. A context is issued after the writes that it covers, so a write
+    /// that started earlier counts only if it has no context and was still in progress.
     pub fn replacers(&self, number: usize, dot: Dot) -> &[usize] {
         self.writes[number].replacers.get_or_init(|| {
-            let later = self.writes.iter().enumerate().skip(number + 1);
-            let those = later.filter(|(_, by)| by.operation.dot().is_some() && self.has_seen(by, dot));
+            let began = self.writes[number].operation.start;
+            let is_over = |by: &Write| by.operation.start + self.longest < began;
+            let first = self.writes[..number].partition_point(is_over);
+            let may_see = |&(at, by): &(usize, &Write)| {
+                at > number
+                    || by.operation.context.is_none() && by.operation.end >= Some(began) && at != number
+            };
+            let others = self.writes.iter().enumerate().skip(first).filter(may_see);
+            let those = others.filter(|(_, by)| by.operation.dot().is_some() && self.has_seen(by, dot));
             those.map(|(by, _)| by).take(REPLACERS).collect()
         })
     }

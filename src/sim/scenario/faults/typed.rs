@@ -438,7 +438,7 @@ pub(in crate::sim::scenario) struct Adversary {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::sim::scenario) struct Swarm {
-    pub kinds: Option<Names>,
+    pub kinds: Option<Spanned<Names>>,
     #[serde(default)]
     pub without: Names,
 }

@@ -89,12 +89,11 @@ fn keeps_members(before: &Scenario, after: &Scenario) -> bool {
 
 /// Removes the expectations and lightens the load.
 fn prepare(file: &mut Table, scenario: &Scenario) {
-    file.retain(|key, _| !["name", "regression"].contains(&key));
+    file.retain(|key, _| !["name", "edition", "regression"].contains(&key));
     let mut expect = table_of([("idle".into(), true.into())]);
     expect.extend(scenario.expect.cleanup.map(|_| ("cleanup".into(), "600s".into())));
     file.insert("expect".into(), expect.into());
     if let Some(run) = file.get_mut("run").and_then(Value::as_table_mut) {
-        run.remove("legacy");
         run.insert("heal_every".into(), span(Duration::ZERO));
         run.insert("settle".into(), span(scenario.settle.max(Duration::from_secs(600))));
         run.insert("events_max".into(), number(20_000_000));

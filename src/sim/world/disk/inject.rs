@@ -36,6 +36,11 @@ impl SimDisk {
         disk
     }
 
+    /// Returns the indices of the active faults.
+    pub fn faults(&self) -> impl Iterator<Item = usize> {
+        self.faulty.active.iter().map(|active| active.fault)
+    }
+
     pub fn end_fault(&mut self, fault: usize) {
         self.faulty.active.retain(|active| active.fault != fault);
     }

@@ -71,6 +71,12 @@ impl FaultKind {
         FaultKind::Stop,
     ];
 
+    /// The kinds that are not [drawn](FaultKind::DRAWN).
+    pub const DECLARED: [FaultKind; 9] = {
+        use FaultKind::{Abort, Commit, Configure, Force, Leave, Misrouting, Replace, Replicas, Restart};
+        [Restart, Leave, Replicas, Abort, Force, Replace, Configure, Commit, Misrouting]
+    };
+
     pub fn name(self) -> &'static str {
         match self {
             FaultKind::Partition => "partition",

@@ -4,6 +4,7 @@
 //! would destroy, and [`World::refuse_next`] vetoes it.
 
 use std::format;
+use std::vec::Vec;
 
 use crate::sim::world::World;
 use crate::sim::world::disk::mixture::Mixture;
@@ -109,6 +110,10 @@ impl World {
             self.effects[index].refused = true;
             return;
         };
+        // The faults of the old disk go with it.
+        for fault in self.hosts[node].disk.faults().collect::<Vec<_>>() {
+            self.heal(fault);
+        }
         self.hosts[node].disk = disk;
         self.hosts[node].has_new_disk = true;
         self.strike(node);

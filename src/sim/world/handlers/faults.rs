@@ -8,6 +8,7 @@ use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Join;
 use crate::node::cluster::plan::Orders;
 use crate::node::input::Input;
+use crate::sim::scenario::edition::Edition;
 use crate::sim::world::World;
 use crate::sim::world::disk;
 use crate::sim::world::disk::Unsynced;
@@ -123,6 +124,11 @@ impl World {
     /// Returns whether the clients have stopped and all faults have ended.
     pub fn is_calm(&self) -> bool {
         self.calm
+    }
+
+    /// Returns whether a frame that a fault has delayed may still be in flight.
+    pub fn has_late_frames(&self) -> bool {
+        self.now < self.drained
     }
 
     /// Returns whether all faults have ended. Unlike the calm, this state lasts even if clients are added.
@@ -248,7 +254,7 @@ impl World {
     }
 
     /// Returns whether a fault has stopped `node` since it last started, and has not ended yet.
-    fn is_held_down(&self, node: usize) -> bool {
+    pub(super) fn is_held_down(&self, node: usize) -> bool {
         use FaultKind::{Crash, Replace, Restore, Stop, Wipe};
         let holds = |(fault, effect): (&Fault, &Effect)| {
             matches!(fault.action.kind(), Crash | Stop | Wipe | Replace | Restore)
@@ -257,7 +263,9 @@ impl World {
                 && effect.boot == self.hosts[node].boot
                 && effect.ended.is_none()
         };
-        !self.scenario.legacy && !self.calm && self.faults.iter().zip(&self.effects).any(holds)
+        self.scenario.edition >= Edition::Second
+            && !self.calm
+            && self.faults.iter().zip(&self.effects).any(holds)
     }
 
     /// Starts the calm phase now instead of at its scheduled time: clients stop, all faults end, and all nodes start.
@@ -285,6 +293,12 @@ impl World {
             if self.faults[index].action.ends() {
                 self.heal(index);
             }
+        }
+        if self.scenario.edition >= Edition::Second {
+            // The cluster needs time to recover from the last of these frames.
+            let limit = self.now + self.scenario.settle.divided(2);
+            let frames = self.pending().filter(|(_, event)| matches!(event, Event::Deliver { .. }));
+            self.drained = frames.map(|(at, _)| at).filter(|&at| at <= limit).max().unwrap_or_default();
         }
         for node in 0..self.hosts.len() {
             self.strike(node);

@@ -8,6 +8,7 @@ use crate::base::time::Instant;
 use crate::node::input::Input;
 use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
+use crate::sim::scenario::edition::Edition;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::host::host_of;
@@ -111,7 +112,7 @@ impl World {
         }
     }
 
-    /// Delivers a corrupt frame. The receiver must detect the corruption.
+    /// Delivers a corrupt frame. The receiver must detect the corruption, and then closes the connection.
     pub(super) fn refuse(&mut self, from: usize, to: usize, frame: &[u8]) {
         if self.network.is_cut(from, to, self.now) {
             return self.credit();
@@ -119,6 +120,9 @@ impl World {
         if wire::decode(self.cluster(), frame).is_ok() {
             let what = format!("n{} accepted a corrupt frame from n{}", to + 1, from + 1);
             self.unexplained(to, "corrupt-frame", what);
+        }
+        if self.scenario.edition >= Edition::Second {
+            self.give(to, Input::PeerClosed { node: self.hosts[from].id() });
         }
     }
 

@@ -1,6 +1,7 @@
 //! Nodes: startup, inputs, step effects, deadlines, syncs and jobs.
 
 use core::mem;
+use std::format;
 use std::string::String;
 
 use crate::base::rng::Stream;
@@ -9,10 +10,13 @@ use crate::node::fact::Fact;
 use crate::node::input::Input;
 use crate::node::outbox::Reply;
 use crate::ring::placement::Placement;
+use crate::sim::scenario::edition::Edition;
 use crate::sim::world::addresses::Addressing;
+use crate::sim::world::disk::Blocking;
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::{Action, Moment};
+use crate::sim::world::fault::{Action, Effect, Fault, Moment};
 use crate::sim::world::host::{Then, supersedes};
+use crate::sim::world::impair::Impairment;
 use crate::sim::world::lister::LISTER;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::Subject;
@@ -27,6 +31,10 @@ impl World {
         }
         self.apply_configuration(node);
         self.assign_address(node);
+        if self.scenario.edition >= Edition::Second {
+            let host = &mut self.hosts[node];
+            host.clock.restart(self.now, host.boot == 0);
+        }
         let opened = self.hosts[node].open(self.now, self.scratch.outbox());
         match &opened {
             Ok(()) => {
@@ -120,7 +128,11 @@ impl World {
         self.note_input(node, &input);
         let stale = self.before_stale(node, &input);
         let drops = self.facts[Fact::HintDropped as usize];
+        let losses =
+            |world: &World| [Fact::GenerationRaised, Fact::ActorRenewed].map(|it| world.facts[it as usize]);
+        let earlier_losses = losses(self);
         self.hosts[node].step(input, self.now, self.scratch.outbox());
+        let blocking = self.hosts[node].disk.blocking.take();
         if self.hosts[node].is_struck() {
             return self.strike_within(node);
         }
@@ -128,8 +140,28 @@ impl World {
             self.after_stale(node, before);
         }
         self.absorb(node);
+        // A node has to wait for its disk if it halts, or if it has lost data and needs a new identity.
+        if let Some(call) = blocking.filter(|_| self.hosts[node].is_up() && losses(self) == earlier_losses) {
+            self.report_freeze(node, call);
+        }
         let dropped_hints = self.facts[Fact::HintDropped as usize] - drops;
         self.observations.push(Observation::Stepped { host: node, dropped_hints });
+    }
+
+    /// Reports a call that would have blocked a real node, unless the node has started during the stall. A real node
+    /// would then still be starting.
+    fn report_freeze(&mut self, node: usize, call: Blocking) {
+        let was_running = |(fault, effect): (&Fault, &Effect)| {
+            fault.action == Action::Host { node, what: Impairment::Stall }
+                && effect.began.is_some()
+                && effect.ended.is_none()
+                && effect.boot == self.hosts[node].boot
+        };
+        if self.faults.iter().zip(&self.effects).any(was_running) {
+            let what =
+                format!("n{} would have frozen at {}: it {call} while its disk hung", node + 1, self.now);
+            self.unexplained(node, "frozen", what);
+        }
     }
 
     /// Shares a new placement among all nodes, because placements are slow to compute and separate copies would waste
@@ -157,7 +189,11 @@ impl World {
             return self.strike(node);
         }
         let then = self.hosts[node].slice(job);
-        if self.hosts[node].is_struck() {
+        // No other job may follow before the crash is due.
+        let is_last_chance = matches!(then, Then::Input(_))
+            && self.hosts[node].doomed.is_some_and(|doom| doom.moment == Moment::Job)
+            && self.scenario.edition >= Edition::Second;
+        if is_last_chance || self.hosts[node].is_struck() {
             return self.strike(node);
         }
         self.go_on(node, self.now, then);

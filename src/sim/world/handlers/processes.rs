@@ -6,6 +6,7 @@ use std::string::String;
 use crate::base::time::Duration;
 use crate::node::open::OpenError;
 use crate::node::outbox::Halt;
+use crate::sim::scenario::edition::Edition;
 use crate::sim::world::World;
 use crate::sim::world::disk::{Asked, DiskFault, Files, Unsynced};
 use crate::sim::world::event::Event;
@@ -29,6 +30,9 @@ pub(super) const CLOSE_AGAIN: Duration = Duration::from_millis(1);
 impl World {
     /// Decides when a crash will strike.
     pub(super) fn doom(&mut self, index: usize, node: usize, on: Moment) {
+        if self.scenario.edition >= Edition::Second {
+            self.strike(node);
+        }
         if !self.hosts[node].is_up() {
             return;
         }
@@ -64,13 +68,22 @@ impl World {
         let Some(Doom { fault: index, .. }) = self.hosts[node].doomed.take() else { return };
         let faults = self.faults.clone();
         let Action::Crash { lose, .. } = faults[index].action else { return };
-        let amount = self.hosts[node].unsynced();
-        self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
+        self.begin_outage(index, node);
         self.coverage.expire();
         self.crash(node, lose);
+        if lose == Unsynced::Kept && self.scenario.edition >= Edition::Second {
+            self.hang_up(node);
+        }
         if let Some(lasts) = faults[index].lasts {
             self.queue.schedule(self.now + lasts, Event::Heal { index });
         }
+    }
+
+    /// Records that a crash or a stop takes effect now.
+    fn begin_outage(&mut self, index: usize, node: usize) {
+        let (amount, boot) = (self.hosts[node].unsynced(), self.hosts[node].boot);
+        self.effects[index] =
+            Effect { began: Some(self.now), effective: true, amount, boot, ..Effect::default() };
     }
 
     /// Triggers a node's pending crash in the middle of a step, before any of that step's messages are sent.
@@ -101,7 +114,7 @@ impl World {
         if amount == 0 && waited.is_none_or(|waited| waited < CRASH_WITHIN) {
             return self.queue.schedule(self.now + CLOSE_AGAIN, Event::Strike { index });
         }
-        self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
+        self.begin_outage(index, node);
         self.shut_down(node);
         if let Some(lasts) = self.faults[index].lasts {
             self.queue.schedule(self.now + lasts, Event::Heal { index });
@@ -177,7 +190,7 @@ impl World {
     }
 
     pub(super) fn supervise(&mut self, node: usize) {
-        if !self.hosts[node].is_up() {
+        if !self.hosts[node].is_up() && !self.is_held_down(node) {
             self.start(node);
         }
     }

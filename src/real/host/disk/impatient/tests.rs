@@ -80,3 +80,17 @@ fn a_probe_that_finished_long_ago_does_not_vouch_for_a_disk_that_hangs_now() {
     assert!(!disk.responds());
     fs::remove_dir_all(path).expect("the directory exists");
 }
+
+#[test]
+fn a_disk_that_is_always_slow_responds_even_if_it_is_asked_rarely() {
+    let (mut disk, path) = disk("slow");
+    let ((done, probe), finished) = (mpsc::channel(), Instant::now() - TRUST);
+    done.send(finished).expect("the receiver exists");
+    let mut expected = lock(&disk.backlog.expected);
+    (expected.probe, expected.probe_began) = (Some(probe), Some(finished - SLOW_MAX));
+    drop(expected);
+    disk.queue(|_| thread::sleep(PATIENCE * 3));
+    assert!(disk.responds());
+    assert!(lock(&disk.backlog.expected).trusted_since.is_some(), "the next call should need no probe");
+    fs::remove_dir_all(path).expect("the directory exists");
+}

@@ -11,6 +11,7 @@ use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::part::RECENT_MAX;
+use crate::sim::judge::check::dots::Dots;
 use crate::sim::world::operation::{Class, End, Kind, Operation, number};
 
 /// An edit request and all of its attempts.
@@ -45,12 +46,16 @@ pub struct Edits<'a> {
     pub reads: Vec<&'a Operation>,
     /// For each member of a set, the indices of the edits that add or remove it.
     pub members: SortedMap<&'a Bytes, Vec<usize>>,
+    /// The dots of the writes, if some of them have an unknown outcome. A register's clock does not list its writes.
+    dots: Option<Dots<'a>>,
 }
 
 /// A value as observed by a reader.
 pub struct Shown<'a> {
     pub clock: &'a Clock,
     pub end: Instant,
+    /// Whether the clock may cover writes of unknown outcome.
+    pub anonymous: bool,
     pub sum: Option<i64>,
     pub members: Option<SortedSet<&'a Bytes>>,
 }
@@ -66,20 +71,21 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Returns whether this edit is reflected in a value that was read with `clock` at time `end`.
-    pub fn known(&self, clock: &Clock, end: Instant) -> Known {
+    /// Returns whether this edit is reflected in a value.
+    pub fn known(&self, shown: &Shown) -> Known {
         match self.acknowledged {
-            _ if self.tries == 0 || self.start > end => Known::No,
-            Some((dot, ..)) if clock.covers(dot) => Known::Yes,
+            _ if self.tries == 0 || self.start > shown.end => Known::No,
+            Some((dot, ..)) if shown.clock.covers(dot) => Known::Yes,
             Some(_) if self.tries == 1 => Known::No,
+            None if !shown.anonymous => Known::No,
             _ => Known::Maybe,
         }
     }
 
     /// Returns whether this removal of a member or field may have undone `add`, which inserted it.
-    pub fn may_remove(&self, add: &Edit, clock: &Clock, end: Instant) -> bool {
+    pub fn may_remove(&self, add: &Edit, shown: &Shown) -> bool {
         let is_over = |remove: &Operation| remove.end.is_some_and(|ended| ended < add.start);
-        self.known(clock, end) != Known::No
+        self.known(shown) != Known::No
             && match self.acknowledged {
                 // A removal that found nothing to remove, or that completed before `add` started, cannot have affected
                 // the member.
@@ -94,6 +100,8 @@ impl<'a> Edit<'a> {
 impl<'a> Edits<'a> {
     pub fn of(operations: Vec<&'a Operation>) -> Edits<'a> {
         let (mut key, mut requests) = (Edits::default(), SortedMap::<RequestId, usize>::new());
+        let is_needed = operations.iter().any(|one| one.class() == Class::Unknown && !one.is_strong);
+        key.dots = is_needed.then(|| Dots::of(&operations));
         for operation in operations {
             if !operation.is_write() {
                 key.reads.push(operation);
@@ -108,6 +116,12 @@ impl<'a> Edits<'a> {
             key.edits[at].is_forgotten = key.edits[at].tries > 1 && key.is_forgotten(&key.edits[at]);
         }
         key
+    }
+
+    /// Returns the view of a reader who has observed `clock` by `end`, without any value.
+    pub fn reader<'v>(&self, clock: &'v Clock, end: Instant) -> Shown<'v> {
+        let anonymous = self.dots.as_ref().is_none_or(|dots| dots.may_cover_unknown(clock, end));
+        Shown { clock, end, anonymous, sum: None, members: None }
     }
 
     fn begin(&mut self, first: &'a Operation) -> usize {

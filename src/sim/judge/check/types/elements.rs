@@ -66,7 +66,13 @@ impl<'a> Elements<'a> {
             removals.leave(add, shown) != Known::No && !is_overwritten(cluster, add, key, shown)
         };
         let has_sums = begun(key, shown).any(|edit| matches!(edit.kind, Kind::Incr | Kind::Hincr));
-        for word in values.iter().filter(|word| !has_sums || number(word).is_none()) {
+        let is_hash = stride(begun(key, shown)) == Some(2);
+        if is_hash && !values.len().is_multiple_of(2) {
+            found(Finding::new("stray-element", "a field without a value".into()));
+        }
+        let may_be_sum =
+            |at: usize, word| has_sums && number(word).is_some() && !(is_hash && at.is_multiple_of(2));
+        for (_, word) in values.iter().enumerate().filter(|&(at, word)| !may_be_sum(at, word)) {
             if !self
                 .0
                 .get(&word[..])
@@ -103,11 +109,11 @@ impl<'a> Elements<'a> {
     ) {
         let names: SortedSet<&[u8]> = values.iter().step_by(stride).map(|name| &name[..]).collect();
         for (name, Element { adds, removes, .. }) in &self.0 {
-            let mut known = adds.iter().filter(|add| add.known(shown.clock, shown.end) != Known::No);
+            let mut known = adds.iter().filter(|add| add.known(shown) != Known::No);
             if !names.contains(name) {
                 // A removal that may have undone the last addition may have undone the earlier ones too.
                 if let Some(add) = known.rfind(|add| is_due(add))
-                    && !removes.iter().any(|remove| remove.may_remove(add, shown.clock, shown.end))
+                    && !removes.iter().any(|remove| remove.may_remove(add, shown))
                 {
                     let text =
                         format!("no {}, although it was not removed: {}", name.escape_ascii(), add.first);
@@ -133,7 +139,9 @@ impl<'a> Elements<'a> {
     ) {
         for pair in values.as_chunks::<2>().0 {
             let (name, value) = (&pair[0][..], &pair[1][..]);
-            let explains = |add: &&Edit| add.kind == Kind::Hincr || pairs(add).contains(&(name, value));
+            let explains = |add: &&Edit| {
+                add.kind == Kind::Hincr && number(value).is_some() || pairs(add).contains(&(name, value))
+            };
             if self
                 .0
                 .get(name)
@@ -165,8 +173,7 @@ impl<'a> Elements<'a> {
                 return;
             };
             let resets = writes.iter().filter(|edit| matches!(edit.kind, Kind::Hset | Kind::Hdel));
-            let reset =
-                resets.filter(|it| it.known(shown.clock, shown.end) != Known::No).map(|it| it.ended()).max();
+            let reset = resets.filter(|it| it.known(shown) != Known::No).map(|it| it.ended()).max();
             let known = |step: &Edit| match removals.leave(step, shown) {
                 Known::Yes if may_expire || reset >= Some(step.start) => Known::Maybe,
                 known => known,
@@ -234,8 +241,7 @@ fn is_overwritten(cluster: ClusterId, put: &Edit, key: &Edits, shown: &Shown) ->
     };
     let mut others = key.edits.iter().filter(|other| !other.kind.is_edit() && !core::ptr::eq(*other, put));
     others.any(|other| {
-        other.known(shown.clock, shown.end) == Known::Yes
-            && other.replaced(cluster).is_some_and(|it| it.covers(dot))
+        other.known(shown) == Known::Yes && other.replaced(cluster).is_some_and(|it| it.covers(dot))
     })
 }
 
@@ -263,7 +269,7 @@ impl Shape {
             return None;
         }
         let whole = Shape { stride: stride(begun(key, shown)), since: None };
-        let deletes = key.of_kind(Kind::Delete).filter(|it| it.known(shown.clock, shown.end) == Known::Yes);
+        let deletes = key.of_kind(Kind::Delete).filter(|it| it.known(shown) == Known::Yes);
         let last = || deletes.filter_map(|it| Some((it.ended(), it.replaced(cluster)?))).last();
         let Some((ended, replaced)) = whole.stride.is_none().then(last).flatten() else { return Some(whole) };
         let is_gone =

@@ -26,7 +26,7 @@ impl Removals {
         for write in
             key.edits.iter().filter(|edit| matches!(edit.kind, Kind::Delete | Kind::Put | Kind::KeepTtl))
         {
-            let known = write.known(shown.clock, shown.end);
+            let known = write.known(shown);
             if known == Known::No {
                 continue;
             }
@@ -47,7 +47,7 @@ impl Removals {
 
     /// Returns whether the reader has observed `edit` and still sees its effect.
     pub fn leave(&self, edit: &Edit, shown: &Shown) -> Known {
-        let (known, start) = (edit.known(shown.clock, shown.end), Some(edit.start));
+        let (known, start) = (edit.known(shown), Some(edit.start));
         match edit.acknowledged.filter(|_| edit.tries == 1) {
             _ if known == Known::No || self.ended < start => known,
             // The context of a put covers the put itself.
