@@ -49,15 +49,20 @@ pub fn on_own_frame(
     Ok(())
 }
 
-/// Handles the end of a connection from `node`, whose process has probably exited. If this node `may_send`, a ping
-/// finds out. The ping may close another connection, so a peer that is in doubt already gets none.
-pub fn on_closed(node: NodeId, may_send: bool, shared: &mut Shared, cluster: &mut Cluster, env: &mut Env) {
-    cluster.on_closed(node);
-    let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    let is_news = !ctx.is_in_doubt(node);
-    ctx.note_closed(node);
-    if may_send && is_news && ctx.is_presumed_gone(node) {
-        ctx.ping(node);
+/// Returns the handler for the end of a connection from `node`, whose process has probably exited. A ping finds out,
+/// unless this node may be a duplicate. The ping may close another connection, so a peer that is in doubt gets none.
+pub fn on_closed(
+    node: NodeId,
+) -> impl FnOnce(&mut Shared, &mut Cluster, &mut Mechanisms, &mut Env) -> Result<(), DiskError> {
+    move |shared, cluster, at, env| {
+        cluster.on_closed(node);
+        let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+        let is_news = !ctx.is_in_doubt(node);
+        ctx.note_closed(node);
+        if is_news && ctx.is_presumed_gone(node) && !at.duplicates.is_asking() {
+            ctx.ping(node);
+        }
+        Ok(())
     }
 }
 
