@@ -118,7 +118,7 @@ impl<'a> Edits<'a> {
         key
     }
 
-    /// Returns the view of a reader who has observed `clock` by `end`, without any value.
+    /// Describes a read that returned `clock` at time `end`. The caller fills in the sum or the members.
     pub fn reader<'v>(&self, clock: &'v Clock, end: Instant) -> Shown<'v> {
         let anonymous = self.dots.as_ref().is_none_or(|dots| dots.may_cover_unknown(clock, end));
         Shown { clock, end, anonymous, sum: None, members: None }
