@@ -171,7 +171,7 @@ groups:
         expr: kvnode_sync_wait_seconds > 30
         labels: { severity: critical }
         annotations:
-          summary: "The disk on {{ $labels.instance }} has completed no sync for {{ $value }} s. Check or replace it."
+          summary: "The disk on {{ $labels.instance }} has been hanging for {{ $value }} s. Check or replace it."
       - alert: KvnodeSyncsSlow
         expr: histogram_quantile(0.99, rate(kvnode_sync_seconds_bucket[5m])) > 0.5
         for: 10m

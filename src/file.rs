@@ -139,7 +139,9 @@ fn split_expected(message: &str) -> (String, Option<String>) {
         "u32" => "a whole number up to 4294967295",
         "u64" | "usize" => "a whole number",
         "i32" => "a whole number from -2147483648 to 2147483647",
-        "a sequence" => "a list in square brackets; a list of tables needs double brackets, as in [[fault]]",
+        "a sequence" => {
+            "a list in square brackets; a list of lists or tables needs two, as in [[\"n1\"]] or [[fault]]"
+        }
         "a string" => "a quoted string",
         "a boolean" => "true or false",
         other if other == "a map" || other.starts_with("struct ") => "a table",

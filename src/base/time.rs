@@ -41,10 +41,10 @@ impl Duration {
         self.0 / 1_000_000
     }
 
-    /// Parses an integer with a unit, as described by [`SPANS`]. Returns `None` for any other input and for durations
-    /// that exceed [`Duration::MAX`].
+    /// Parses a number with a unit, as described by [`SPANS`]. Returns `None` for any other input, for fractions of a
+    /// nanosecond, and for durations that exceed [`Duration::MAX`].
     pub fn parse(text: &str) -> Option<Duration> {
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
         let (number, unit) = text.split_at(digits);
         let unit: u64 = match unit {
             "ns" => 1,
@@ -56,7 +56,11 @@ impl Duration {
             "d" => 86_400_000_000_000,
             _ => return None,
         };
-        number.parse::<u64>().ok()?.checked_mul(unit).map(Duration)
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+        let scale = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+        let scaled =
+            fraction.parse::<u128>().ok()?.checked_mul(unit.into()).filter(|it| it.is_multiple_of(scale))?;
+        whole.parse::<u64>().ok()?.checked_mul(unit)?.checked_add((scaled / scale) as u64).map(Duration)
     }
 
     pub const fn saturating_mul(self, factor: u64) -> Duration {
@@ -71,7 +75,7 @@ impl Duration {
 }
 
 /// The duration format used in files and on the command line, as described in error messages.
-pub const SPANS: &str = "a whole number with a unit (ns, us, ms, s, m, h or d), such as 150ms or 20s";
+pub const SPANS: &str = "a number with a unit (ns, us, ms, s, m, h or d), such as 150ms or 2.5s";
 
 /// Formats the duration in the largest suitable unit, up to seconds: `1.5s`, `20ms`, `350us`, `7ns`.
 impl fmt::Display for Duration {
@@ -151,11 +155,15 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_is_parsed_from_a_whole_number_with_a_unit() {
+    fn a_duration_is_parsed_from_a_number_with_a_unit() {
         assert_eq!(Duration::parse("400us"), Some(Duration::from_micros(400)));
         assert_eq!(Duration::parse("2h"), Some(Duration::from_secs(7200)));
         assert_eq!(Duration::parse("1d"), Duration::parse("24h"));
-        for bad in ["", "s", "20", "20 s", "-1s", "1.5s", "1w", "99999999999999999999s", "18446744074s"] {
+        for bad in ["", "s", "20", "20 s", "-1s", "1w", "99999999999999999999s", "18446744074s"] {
+            assert_eq!(Duration::parse(bad), None, "{bad}");
+        }
+        assert_eq!(Duration::parse("1.05s"), Some(Duration::from_millis(1_050)));
+        for bad in ["1.s", ".5s", "1.2.3s", "1.5ns", "18446744073.9s"] {
             assert_eq!(Duration::parse(bad), None, "{bad}");
         }
     }

@@ -10,6 +10,7 @@
 use crate::base::id::{Generation, NodeId, OpId};
 use crate::base::recent::keep_last;
 use crate::base::sorted::SortedMap;
+use crate::base::time::{Duration, Instant};
 use crate::node::request::{Outcome, Rejection};
 use crate::node::wire::Sender;
 
@@ -28,6 +29,7 @@ pub struct Arrivals {
     /// The generation that this process had before it last raised its generation. The record covers that generation
     /// too, and peers keep addressing it until they learn of the new one.
     pub previous: Option<Generation>,
+    next_trim: Instant,
 }
 
 /// The writes forwarded by one generation of a peer. Peers number their operations in ascending order.
@@ -37,7 +39,7 @@ struct Received {
     latest: SortedMap<OpId, Option<Outcome>>,
     /// The highest operation number evicted from `latest`.
     forgotten: Option<OpId>,
-    /// The highest operation number at the last call of [`Arrivals::trim`].
+    /// The highest operation number at the last [trim](Arrivals::trim).
     trimmed_at: Option<OpId>,
 }
 
@@ -88,9 +90,13 @@ impl Arrivals {
         self.evict(|peer| peer == node);
     }
 
-    /// Evicts the writes that predate the previous call, so that only a busy peer occupies much memory. A sender first
-    /// resends a write within a fraction of a second.
-    pub fn trim(&mut self) {
+    /// Evicts the writes that predate the previous trim, so that only a busy peer occupies much memory. Trims are a
+    /// request `timeout` apart, because the driver may hold a write back that long while later ones overtake it.
+    pub fn trim(&mut self, now: Instant, timeout: Duration) {
+        if now < self.next_trim {
+            return;
+        }
+        self.next_trim = now + timeout;
         for received in self.peers.values_mut().flat_map(SortedMap::values_mut) {
             let since =
                 core::mem::replace(&mut received.trimmed_at, received.latest.keys().next_back().copied());
@@ -181,11 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_was_lost_in_a_burst_is_accepted_until_the_second_trim() {
+    fn a_write_that_was_lost_in_a_burst_is_accepted_for_a_request_timeout() {
         let (mut arrivals, max) = (Arrivals::default(), 4 * RECENT);
-        (3..max as u64).for_each(|op| drop(arrivals.insert(sender(1, 1), OpId(op), max)));
-        for (op, expected) in [(1, Arrival::New), (2, Arrival::Known)] {
-            arrivals.trim();
+        (4..max as u64).for_each(|op| drop(arrivals.insert(sender(1, 1), OpId(op), max)));
+        for (op, expected) in [(1, Arrival::New), (2, Arrival::New), (3, Arrival::Known)] {
+            arrivals.trim(Instant::ZERO + Duration::from_secs(op), Duration::from_secs(2));
             assert_eq!(arrivals.insert(sender(1, 1), OpId(op), max), expected);
         }
     }

@@ -68,6 +68,8 @@ pub struct Config {
     /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not advance
     /// the stamps of later writes.
     pub clock_skew_max: Duration,
+    /// The number of gossip rounds for which the node probes the address of a possible duplicate.
+    pub probe_rounds: u64,
     /// The maximum size of a value in bytes, from 1 to [`VALUE_MAX`].
     pub value_max: u32,
     /// The interval at which this node gossips and advances its heartbeat.
@@ -111,6 +113,7 @@ impl Config {
             consistency: Consistency::default(),
             hint_age_max: HINT_AGE_MAX,
             clock_skew_max: Duration::from_secs(1),
+            probe_rounds: 2,
             value_max: VALUE_DEFAULT_MAX as u32,
             gossip_every: Duration::from_secs(1),
             suspect_after: Duration::from_secs(5),

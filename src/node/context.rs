@@ -245,12 +245,10 @@ impl<'a> Context<'a> {
         self.responses.absent(node, self.view.generation(node), asked, retry)
     }
 
-    /// Records that a connection from `node` was closed.
+    /// Records that the usable peer `node` has closed its connection and accepts no new one.
     pub fn note_closed(&mut self, node: NodeId) {
         let retry = self.retry_silent();
-        if node != self.me() && self.usable(node) {
-            self.responses.closed(node, self.view.generation(node), self.now.mono, retry);
-        }
+        self.responses.closed(node, self.view.generation(node), self.now.mono, retry);
     }
 
     /// Returns whether `node` is silent only because its connection has closed. Unless a ping shows that it is still

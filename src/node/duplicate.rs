@@ -20,13 +20,10 @@ use crate::node::replica::acquaintances;
 use crate::node::replica::store::Store;
 use crate::ring::placement::Placement;
 
-/// The number of gossip rounds for which a node probes the address of a possible duplicate.
-const ROUNDS: u8 = 2;
-
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DuplicateCheck {
-    /// The address being probed and the number of rounds left.
-    asking: Option<(Address, u8)>,
+    /// The address being probed and the number of probes sent so far.
+    asking: Option<(Address, u64)>,
     /// The address that did not answer the probe.
     vacant: Option<Address>,
     /// The address of the most recently detected duplicate.
@@ -71,20 +68,20 @@ impl DuplicateCheck {
     /// Starts a check if another incarnation of this node (`other`) may still be running at a different address.
     pub fn doubt(&mut self, other: &Card, own: &Card) {
         if other.address != own.address && self.vacant.as_ref() != Some(&other.address) {
-            self.asking = Some((other.address.clone(), ROUNDS));
+            self.asking = Some((other.address.clone(), 0));
         }
     }
 
     /// Resends the probe or completes the check.
     pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
         match self.asking.take() {
-            Some((address, 0)) => {
+            Some((address, sent)) if sent >= ctx.config.probe_rounds => {
                 self.vacant = Some(address);
                 acquaintances::save(&ctx.view.own_news().card, store, ctx.disk);
             }
-            Some((address, left)) => {
+            Some((address, sent)) => {
                 send(&address, true, ctx);
-                self.asking = Some((address, left - 1));
+                self.asking = Some((address, sent + 1));
             }
             None => {}
         }
@@ -145,12 +142,13 @@ mod tests {
     fn a_node_that_has_moved_probes_its_old_address_and_then_proceeds() {
         let mut bench = Bench::new(3);
         let mut check = after_a_move(&mut bench);
-        for _ in 0..=ROUNDS {
+        bench.shared.config.probe_rounds = 3;
+        for _ in 0..=3 {
             assert!(check.is_asking());
             bench.act(|replica, ctx| check.round(&mut replica.store, ctx));
         }
         let probes = bench.out.sends.iter().filter(|send| send.to == Target::Address(moved().address));
-        assert_eq!(probes.count(), usize::from(ROUNDS));
+        assert_eq!(probes.count(), 3);
         check.doubt(&moved(), &card(1));
         assert!(!check.is_asking(), "a vacant address must not be probed again");
         assert!(!DuplicateCheck::open(&card(1), &mut bench.replica.store, &mut bench.disk).is_asking());

@@ -92,6 +92,11 @@ struct ExpiryPass {
     began: Instant,
 }
 
+/// Returns the most keys that the node deletes at a time. Their operations count towards `ops_max`, as clients' do.
+fn window_max(ctx: &Context) -> usize {
+    ctx.config.limits.expired_deleted.min(ctx.config.limits.ops_max.div_ceil(4))
+}
+
 impl ExpiredKeys {
     /// Examines the next batch of index entries and returns read requests for the keys that this node should delete.
     /// The outcomes of these reads must be passed to [`ExpiredKeys::on_outcome`].
@@ -103,7 +108,7 @@ impl ExpiredKeys {
         if self.backlog.awaits_own_hints(ctx) && !is_crowded(replica, ctx) {
             return Vec::new();
         }
-        let room = self.window.size(ctx.config.limits.expired_deleted).saturating_sub(self.open.len());
+        let room = self.window.size(window_max(ctx)).saturating_sub(self.open.len());
         self.is_blocked = room == 0;
         if let Some(pass) = self.pass.as_ref().filter(|_| self.is_blocked) {
             let arrears = Duration(due(ctx).0.saturating_sub(pass.next.0.0));
@@ -202,7 +207,7 @@ impl ExpiredKeys {
             limit: farthest.clamp(timeout.divided(SLOW), timeout.divided(2)).max(needed),
             needed_all: step.level == Level::All,
         };
-        self.window.note_success(success, self.open.len() + 1, ctx.config.limits.expired_deleted);
+        self.window.note_success(success, self.open.len() + 1, window_max(ctx));
     }
 
     fn begin(

@@ -38,6 +38,8 @@ use crate::storage::{Position, ReadError, Suspect};
 
 /// A busy node may send one hint for this many requests that it serves.
 const NEGLIGIBLE: usize = 16;
+/// A required hint may evict one optional hint per this many bytes of its own size, which bounds the work.
+const SMALL_HINT: usize = 32;
 
 /// The hints stored on this node's disk, along with the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
@@ -268,8 +270,9 @@ impl Hints {
             ctx.config.limits.hints_bytes_max.saturating_sub(index.bytes()) < size
                 || (index.weight() >= ctx.config.limits.hints_max && !index.has(target, key))
         };
-        for _ in 0..ctx.config.limits.hints_dropped {
-            if since != LASTING
+        let may_evict = since == LASTING && size <= ctx.config.limits.hints_bytes_max;
+        for _ in 0..ctx.config.limits.hints_dropped.max(size / SMALL_HINT) {
+            if !may_evict
                 || !is_full(&self.index, ctx)
                 || !self.drop_oldest(LASTING, Fact::HintsFull, replica, ctx)
             {

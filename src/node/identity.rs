@@ -224,14 +224,10 @@ pub fn settle(identity: &mut Identity, disk: &mut dyn Disk) -> Result<(), DiskEr
     replace(identity, Identity { memory: Memory::Whole, ..identity.clone() }, disk)
 }
 
-/// Writes the identity file again if another program has deleted it. Returns whether it was missing. After a failure,
-/// the next call tries again.
-pub fn replace_if_deleted(identity: &Identity, disk: &mut dyn Disk) -> bool {
-    let is_deleted = disk.has_lost(FILE.name);
-    if is_deleted {
-        let _nothing_is_lost = FILE.replace(identity, disk);
-    }
-    is_deleted
+/// Writes the identity file again if another program has deleted it. Returns `None` if it is still there. After a
+/// failure, the next call tries again.
+pub fn replace_if_deleted(identity: &Identity, disk: &mut dyn Disk) -> Option<Result<(), DiskError>> {
+    disk.has_lost(FILE.name).then(|| FILE.replace(identity, disk))
 }
 
 fn replace(identity: &mut Identity, by: Identity, disk: &mut dyn Disk) -> Result<(), DiskError> {

@@ -23,8 +23,9 @@ pub enum Input {
     Wake,
     /// A frame from a peer, validated and decoded by `wire::decode`.
     Peer { from: Sender, message: Message },
-    /// A peer has closed its connection to this node, probably because the peer's process has exited.
-    PeerClosed { node: NodeId },
+    /// A peer has closed its connection to this node. It `is_gone` if it accepts no new connection either, probably
+    /// because its process has exited.
+    PeerClosed { node: NodeId, is_gone: bool },
     /// A client's request. The reply carries the same `tag`. Tags must be unique among outstanding requests. If
     /// `wants_context` is false, the node may skip computing the context of a successful outcome and leave it empty.
     Client { tag: ClientTag, request: Request, wants_context: bool },

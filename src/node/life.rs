@@ -49,17 +49,25 @@ pub fn on_own_frame(
     Ok(())
 }
 
-/// Returns the handler for the end of a connection from `node`, whose process has probably exited. A ping finds out,
-/// unless this node may be a duplicate. The ping may close another connection, so a peer that is in doubt gets none.
+/// Returns the handler for the end of a connection from `node`. The reply to a ping shows that the peer is running, and
+/// which version it runs. A node that may be a duplicate sends none. The ping may close another connection, so the
+/// peer must have been heard since the previous one.
 pub fn on_closed(
     node: NodeId,
+    is_gone: bool,
 ) -> impl FnOnce(&mut Shared, &mut Cluster, &mut Mechanisms, &mut Env) -> Result<(), DiskError> {
     move |shared, cluster, at, env| {
+        let was_heard = cluster.view().version(node).is_some();
         cluster.on_closed(node);
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-        let is_news = !ctx.is_in_doubt(node);
-        ctx.note_closed(node);
-        if is_news && ctx.is_presumed_gone(node) && !at.duplicates.is_asking() {
+        if node == ctx.me() || !ctx.usable(node) {
+            return Ok(());
+        }
+        let is_news = !ctx.is_in_doubt(node) && (is_gone || was_heard);
+        if is_gone {
+            ctx.note_closed(node);
+        }
+        if is_news && !at.duplicates.is_asking() {
             ctx.ping(node);
         }
         Ok(())
@@ -338,5 +346,6 @@ pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
     if replica.numbering.loss().is_some() {
         return Err(DiskError::Full);
     }
-    replica.close(env.disk)
+    replica.close(env.disk)?;
+    identity::replace_if_deleted(&shared.identity, env.disk).unwrap_or(Ok(()))
 }

@@ -32,7 +32,7 @@ chosen_limits! {
     forwards_remembered: usize = 16_384, 1 to 1 << 16;
     /// Hints that may be in flight, across all targets.
     hints_in_flight: usize = WINDOW_MAX, 1 to WINDOW_MAX;
-    /// Expired hints that a node drops per round. The limit keeps steps short.
+    /// Optional hints that a node drops per round, or to make room for a small hint. The limit keeps steps short.
     hints_dropped: usize = 1_024, 1 to 1 << 20;
     /// Hints per target that a round may skip because no replica can currently accept them.
     hints_skipped: usize = 64, 1 to 1 << 20;

@@ -26,7 +26,7 @@ use crate::node::pace::PATIENCE_MAX;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::{late_frames, left_out};
-use crate::node::replica::store::StoreError;
+use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
@@ -216,7 +216,7 @@ impl Mechanisms {
             Timer::Duplicate => self.duplicates.round(&mut self.replica.store, ctx),
             Timer::Rebuild => self.repair.rebuild.round(&mut self.replica, ctx),
             Timer::Exchange => {
-                ctx.arrivals.trim();
+                ctx.arrivals.trim(ctx.now.mono, ctx.config.consistency.timeout);
                 self.repair.round(&mut self.replica, ctx);
                 self.hints.find(&mut self.replica, ctx);
             }
@@ -304,8 +304,9 @@ impl Mechanisms {
         ctx: &mut Context,
     ) -> Result<(), StoreError> {
         self.replica.store.ingestion.discard();
-        // A batch that is being written would arrive unprepared.
-        if self.replica.store.ingestion.is_pending() || self.replica.store.engine.is_behind() {
+        // A batch or a repaired table that is being written would arrive unprepared.
+        let Store { ingestion, engine, .. } = &mut self.replica.store;
+        if ingestion.is_pending() || engine.is_repairing() || engine.is_behind() {
             return Err(StoreError::Overloaded);
         }
         // An unreadable key would later reappear with its old dots, so the node outwaits brief read errors.
@@ -402,7 +403,7 @@ impl Mechanisms {
     /// start without them, but only a start would read them.
     fn replace_deleted_files(&mut self, ctx: &mut Context) {
         let lacks_log = self.replica.store.engine.check_log(ctx.disk);
-        let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk);
+        let lacks_identity = identity::replace_if_deleted(ctx.identity, ctx.disk).is_some();
         ctx.out.facts.extend((lacks_log || lacks_identity).then_some(Fact::FileDeleted));
     }
 

@@ -72,7 +72,7 @@ impl Node {
                 env.out.replies.push(Reply { tag, outcome: Outcome::Rejected(Rejection::Forming) });
             }
             Input::Peer { from, message } => self.on_peer(from, message, env),
-            Input::PeerClosed { node } => self.follow(env, life::on_closed(node)),
+            Input::PeerClosed { node, is_gone } => self.follow(env, life::on_closed(node, is_gone)),
             Input::Client { tag, request, wants_context } => {
                 let asker = if wants_context { Asker::Client(tag) } else { Asker::PlainClient(tag) };
                 self.act(env, |at, ctx| at.begin(asker, request, ctx));

@@ -35,6 +35,7 @@ use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
 use crate::real::host::folder;
 use crate::real::host::inbox::Capacity;
+use crate::real::peers::link::RECONNECT;
 use crate::real::peers::trust::Trust;
 use crate::real::redis::server::{Settings, Transactions};
 use crate::real::redis::users::Users;
@@ -212,6 +213,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     })?;
     replication(&mut node, &file.replication)?;
     timing(&mut node, &file.timing)?;
+    node.probe_rounds = probe_rounds(&node, peer);
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let redis = redis(&file, syncs)?;
     let http = file.http.as_ref().map(socket).transpose()?;
@@ -402,6 +404,12 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     node.storage.reserve_bytes = (5 * node.storage.memtable_bytes).min(1 << 30);
     set(&mut node.abandon_damage, &file.abandon_damage, truth)?;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
+}
+
+/// A duplicate's answer needs a new connection in each direction, however short the gossip rounds are.
+fn probe_rounds(node: &Config, peer: SocketAddr) -> u64 {
+    let wait = if peer.ip().is_loopback() { 0 } else { RECONNECT.as_nanos() as u64 };
+    wait.div_ceil(node.gossip_every.as_nanos()).max(node.probe_rounds)
 }
 
 fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
@@ -601,7 +609,7 @@ mod tests {
         for bad in ["2", "'2'", "'s'", "'-1s'", "'0s'", "'1 s'", "'99999999999999999999s'"] {
             let (place, said) = problem(&format!("limits.request_timeout = {bad}"));
             assert_eq!(place, bad);
-            assert!(said.starts_with("more than 0s: a whole number with a unit"), "{said}");
+            assert!(said.starts_with("more than 0s: a number with a unit"), "{said}");
         }
         for bad in ["'5'", "'n01'", "'n1000001'", "'00000000000000ff'", "'n'"] {
             assert_eq!(problem(&format!("node = {bad}")).0, bad);

@@ -21,6 +21,7 @@ pub mod operator;
 pub mod pulse;
 pub mod rest;
 pub mod run;
+pub mod sequel;
 pub mod service;
 pub mod simulation;
 pub mod stuck;

@@ -85,6 +85,8 @@ struct Frozen {
 enum Purpose {
     Compaction,
     Repair,
+    /// A repair that leaves out a block that has since become readable again.
+    Withdrawn,
     Ingestion,
 }
 
@@ -175,8 +177,8 @@ pub struct Engine {
     scrubs_left: usize,
     /// The number of calls to [`Engine::scrub`] for which the active log has held writes.
     log_age: u32,
-    /// The file number of the last table in which a scrub found a flaw that a compaction can fix by rewriting it.
-    flawed: Option<u64>,
+    /// The file numbers of the tables in which a scrub found a flaw that a compaction can fix by rewriting them.
+    flawed: SortedSet<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: SortedSet<BlockId>,
     /// The damaged tables, each with the keys whose state is unknown because of the damage. The field is `None` if the
@@ -248,7 +250,7 @@ impl Engine {
             scrubs_until: next_file,
             scrubs_left: 0,
             log_age: 0,
-            flawed: None,
+            flawed: SortedSet::new(),
             damaged,
             suspects: None,
             unrecorded: Vec::new(),

@@ -190,20 +190,34 @@ fn a_scrub_finds_damage_in_data_that_is_never_read() {
 }
 
 #[test]
-fn a_table_with_a_damaged_filter_is_rewritten_from_local_data() {
+fn tables_with_damaged_filters_are_rewritten_from_local_data_even_if_the_scrubs_outrun_the_rewrites() {
     let (mut store, history) = filled();
-    let findings = |disk: &SimDisk| inspect(true, &mut disk.clone()).expect("the disk works").findings;
-    for table in tables(&mut store) {
+    let flaws = |disk: &SimDisk| {
+        let findings = inspect(true, &mut disk.clone()).expect("the disk works").findings;
+        findings.iter().filter(|found| found.what.contains("filter")).count()
+    };
+    for (before, table) in tables(&mut store).into_iter().enumerate() {
         let is_in_filter = |&bit: &u64| {
             let mut disk = store.disk.clone();
-            disk.flip_bit(table, bit) && findings(&disk).iter().any(|found| found.what.contains("filter"))
+            disk.flip_bit(table, bit) && flaws(&disk) > before
         };
         let bits = store.disk.clone().len(table).expect("the table exists") * 8;
         let bit = (0..bits).rev().step_by(64).find(is_in_filter).expect("every table has a filter");
         assert!(store.disk.flip_bit(table, bit));
-        scrub_all(&mut store);
-        assert!(findings(&store.disk).is_empty() && !store.engine.is_damaged());
     }
+    assert!(flaws(&store.disk) > 2);
+    store.engine.scrub_all();
+    let mut rewrites = Vec::new();
+    while let Some((id, job)) = store.engine.poll_job() {
+        match store.engine.is_compaction(id) {
+            true => rewrites.push((id, job)),
+            false => store.run(id, job).expect("a scrub never poisons the engine"),
+        }
+    }
+    assert!(!store.engine.is_scrubbing());
+    rewrites.into_iter().for_each(|(id, job)| store.run(id, job).expect("the disk works"));
+    store.pump().expect("the disk works");
+    assert!(flaws(&store.disk) == 0 && !store.engine.is_damaged());
     history.check(&mut store);
 }
 

@@ -389,3 +389,16 @@ fn a_forced_layout_does_not_wait_for_a_layout_that_only_a_dead_member_had() {
     table.advance(Duration::from_secs(10));
     assert_eq!(table.members(3), Some(vec![3]));
 }
+
+/// The layout is synced at once, but the list of leavers waits for the log.
+#[test]
+fn a_node_derives_the_leavers_again_if_a_power_failure_has_kept_only_the_layout() {
+    let mut table = Table::new(4);
+    table.fill(50, "v");
+    table.slow_disks.insert(1);
+    order(&mut table, 2, 4, Order::Leave);
+    let config = table.crash(1);
+    table.partition(&[1]);
+    table.boot(config).expect("it starts");
+    assert_eq!(table.nodes[&1].look().awaited_leavers(), [NodeId(4)]);
+}

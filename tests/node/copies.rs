@@ -112,7 +112,7 @@ fn a_peer_that_has_closed_its_connection_receives_no_testimony_until_it_gossips(
     };
     assert_eq!(told(&mut table), Some(true));
     table.cut.insert((3, 1));
-    table.step(1, Input::PeerClosed { node: NodeId(3) });
+    table.step(1, Input::PeerClosed { node: NodeId(3), is_gone: true });
     assert_eq!(told(&mut table), Some(false));
     table.heal();
     assert_eq!(told(&mut table), Some(true));

@@ -106,7 +106,7 @@ fn a_suspended_sender_does_not_resend_a_write_that_has_expired() {
 #[test]
 fn a_write_has_a_deadline_again_as_soon_as_a_closed_connection_has_been_replaced() {
     let (mut table, sender, recipient) = cluster();
-    table.step(sender, Input::PeerClosed { node: NodeId(recipient) });
+    table.step(sender, Input::PeerClosed { node: NodeId(recipient), is_gone: true });
     table.deliver();
     table.get(sender, "key");
     table.put(sender, "key", "second");

@@ -139,7 +139,9 @@ fn a_listing_queries_silent_replicas_but_waits_only_for_a_majority() {
     let mut table = Table::new(3);
     table.put(1, "key", "v").expect("written");
     table.crash(3);
-    [2, 3].into_iter().for_each(|node| table.step(1, Input::PeerClosed { node: NodeId(node) }));
+    [2, 3]
+        .into_iter()
+        .for_each(|node| table.step(1, Input::PeerClosed { node: NodeId(node), is_gone: true }));
     let before = table.now;
     assert_eq!(list(&mut table, 1, 10).0.len(), 1);
     assert_eq!(table.now, before);

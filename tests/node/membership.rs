@@ -179,7 +179,7 @@ fn nodes_that_have_just_died_can_be_declared_lost() {
     table.advance(Duration::from_secs(2));
     for dead in [3, 4] {
         table.crash(dead);
-        table.step(1, Input::PeerClosed { node: NodeId(dead) });
+        table.step(1, Input::PeerClosed { node: NodeId(dead), is_gone: true });
     }
     for dead in [3, 4] {
         table.step(1, Input::Order(Orders::of(NodeId(dead), Order::ForceLeave)));

@@ -150,3 +150,19 @@ fn a_replica_that_lost_its_first_write_to_a_key_uses_at_most_two_actors() {
     let held = table.peek(2, "key");
     assert!(most_actors(held.clock()) <= 2, "{}", held.clock());
 }
+
+/// The node could not store the answers, and could no longer pass the write on after the query.
+#[test]
+fn a_node_whose_disk_has_stalled_passes_a_write_on_without_a_query() {
+    let mut table = Table::with(3, |config| config.storage.memtable_bytes = 4096);
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(1));
+    table.slow_disks.insert(1);
+    for number in 0..30 {
+        table.put(2, &format!("filler{number}"), &"v".repeat(1000));
+    }
+    table.ask(1, put_with("key", "value", None));
+    assert_eq!(table.count(Fact::OwnWritesAsked), 0);
+    table.advance(Duration::from_millis(500));
+    assert_eq!(table.get(2, "key").0, ["value"]);
+}

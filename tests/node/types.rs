@@ -486,7 +486,7 @@ fn a_plain_write_waits_for_the_report_of_a_live_replica_although_a_stand_in_has_
         table.request(replicas[1], add("set", "b")).expect("written");
         table.heal();
         table.close(replicas[2]);
-        table.step(replicas[0], Input::PeerClosed { node: NodeId(replicas[2]) });
+        table.step(replicas[0], Input::PeerClosed { node: NodeId(replicas[2]), is_gone: true });
         let tag = table.ask(replicas[0], write);
         table.deliver_except(|message| matches!(message, Message::Stored { beside: Some(_), .. }));
         assert!(!table.replies.contains_key(&tag));

@@ -467,8 +467,8 @@ fn a_history_from_another_store_can_be_checked() {
     let bad = [&good[..], &[stale]].concat();
     assert_eq!(check(&bad, &[]), told(0, "broken"));
     assert_eq!(check(&bad, &["--holds", "linearizable"]), told(1, "broken"));
-    // `--holds` fails if the check cannot decide whether the guarantee holds.
-    assert_eq!(check(&good, &["--holds", "monotonic-reads"]), told(1, "holds"));
+    // The verdict is `vacuous` if the check cannot decide whether the guarantee holds.
+    assert_eq!(check(&good, &["--holds", "monotonic-reads"]), told(4, "holds"));
     let output = kvsim(["check", "x", "--holds", "strong"]);
     assert!(
         String::from_utf8_lossy(&output.stderr).contains("monotonic-writes"),

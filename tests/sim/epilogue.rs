@@ -6,6 +6,7 @@ use kvsim::base::time::{Duration, Instant};
 use kvsim::sim::debug::session::{Edit, Session};
 use kvsim::sim::drive::epilogue::{self, Epilogue};
 use kvsim::sim::drive::run::run;
+use kvsim::sim::drive::sequel::Sequel;
 use kvsim::sim::drive::simulation::Simulation;
 use kvsim::sim::scenario::Scenario;
 use kvsim::sim::world::event::Maintenance;
@@ -29,7 +30,7 @@ fn failure_after(operations: usize, n: u8, work: impl FnOnce(&mut Simulation)) -
         epilogue.step(&mut simulation);
     }
     work(&mut simulation);
-    let check = epilogue.finish(&mut simulation, &mut |_| {});
+    let check = epilogue.finish(&mut simulation);
     (check.findings.first().map_or("none", |finding| finding.kind), epilogue::is_unsafe(&check))
 }
 
@@ -60,13 +61,13 @@ fn the_debugger_follows_the_same_epilogue_as_the_run_in_both_directions() {
     let ended = run(scenario(3, 2), 1, false, &mut |_| {});
     let mut last = (0, 0);
     Simulation { world: ended.world, judge: ended.judge }.with_copy(|copy| {
-        Epilogue::begin(copy).finish(copy, &mut |world| last = (world.events(), world.trace_hash()))
+        Sequel::Epilogue.retell(copy, &mut |world| last = (world.events(), world.trace_hash()));
     });
     let mut session = Session::new(scenario(3, 2), 1);
-    assert!(session.obstacle(&Edit::Epilogue).is_some(), "the run has not ended");
+    assert!(session.obstacle(&Edit::Sequel(Sequel::Epilogue)).is_some(), "the run has not ended");
     session.go_to_end();
     let end = session.events();
-    session.edit(Edit::Epilogue);
+    session.edit(Edit::Sequel(Sequel::Epilogue));
     for back_to in [last.0, last.0 - 50, end, end - 50] {
         session.go_to(back_to);
         session.go_to_end();

@@ -607,3 +607,84 @@ fn an_explanation_lists_the_facts_that_only_the_passing_run_reports() {
     assert!(told.contains("Only the passing run reports [written_again"), "{told}");
     assert!(explained["glossary"].to_string().contains("written_again: "), "{explained}");
 }
+
+/// Saves a scenario in `folder` and returns its path.
+fn saved(folder: &Folder, scenario: &str) -> String {
+    let path = folder.0.join("run.toml");
+    fs::write(&path, scenario).expect("a file");
+    path.to_str().expect("valid UTF-8").into()
+}
+
+#[test]
+fn a_closed_connection_can_be_a_required_event() {
+    let folder = Folder::new("explain-closed");
+    let path = saved(
+        &folder,
+        "cluster.nodes = 3\nrun = { duration = '2s', heal_every = '0s' }\n\
+        clients.operations = [{ at = '1s', client = 0, op = 'put', key = 'k0', value = 'a', node = 'n1' }]\n\
+        fault = [{ crash = { at = '900ms', for = '500ms', node = 'n2', lose = 'nothing', on = 'now' } }]\n\
+        expect = { idle = true, never = ['hint_stored'] }",
+    );
+    let told = out(&kvsim(["explain", &path, "--seed", "1"]));
+    assert!(told.contains("the connection closes"), "{told}");
+    assert!(debug(&path, "1", "until event closed; back; frames").contains("  closed n2 -> "));
+}
+
+#[test]
+fn the_tools_follow_a_failure_into_the_service_check() {
+    let folder = Folder::new("explain-service");
+    let path = saved(
+        &folder,
+        "cluster = { nodes = 2, request_timeout = '2ms' }\nnetwork.latency = { min = '5ms', max = '6ms' }\n\
+        run = { duration = '1s', heal_every = '0s' }\nclients.operations = []\nexpect.idle = true",
+    );
+    let report = out(&kvsim(["run", &path, "--seed", "1"]));
+    assert!(report.contains("--at 'end; service; "), "{report}");
+    assert!(debug(&path, "1", "goto end; service; goto end; why op 1").contains(" get "));
+    let told = out(&kvsim(["explain", &path, "--seed", "1", "--time", "2s"]));
+    assert!(told.contains("an operation times out"), "{told}");
+}
+
+#[test]
+fn a_long_key_with_odd_bytes_fits_into_the_report_and_can_be_typed_as_printed() {
+    let (folder, key) = (Folder::new("explain-key"), format!("ü '{}", "k".repeat(400)));
+    let operation = |rest| format!("{{ client = 0, key = \"{key}\", node = 'n1', {rest} }}");
+    let operations =
+        ["at = '1s', op = 'put', value = 'A'", "at = '1s', op = 'get'"].map(operation).join(", ");
+    let scenario = format!(
+        "cluster.nodes = 1\nrun.duration = '2s'\nclients.operations = [{operations}]\n\
+        expect.last_read.\"{key}\" = ['B']"
+    );
+    let path = saved(&folder, &scenario);
+    let report = out(&kvsim(["run", &path, "--seed", "1"]));
+    assert!(report.lines().count() <= 25, "{report}");
+    let typed = key.as_bytes().escape_ascii().to_string().replace(' ', "\\x20");
+    assert!(!debug(&path, "1", &format!("goto end; show {typed}")).contains("has nothing"));
+}
+
+#[test]
+fn no_output_replaces_the_scenario() {
+    let folder = Folder::new("run-overwrite");
+    let (path, text) = (folder.0.join("scenario.toml"), "cluster.nodes = 1\nrun.duration = '1s'");
+    fs::write(&path, text).expect("a file");
+    for options in ["--html scenario.toml", "--events ./scenario.toml", "--vary --out ."] {
+        let mut run = command(["run", "scenario.toml", "--seed", "3"]);
+        let output = run.args(options.split(' ')).current_dir(&folder.0).output().expect("it starts");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("is the scenario"), "{output:?}");
+        assert_eq!(fs::read_to_string(&path).expect("the file"), text);
+    }
+}
+
+#[test]
+fn a_long_wait_counts_as_an_outage_even_if_the_operation_succeeds() {
+    let folder = Folder::new("run-stall");
+    let path = saved(
+        &folder,
+        "cluster.nodes = 3\nrun.duration = '6s'\n\
+        clients = { count = 2, nodes = ['n2'], think = { min = '20ms', max = '60ms' }, mix = { get = 1 } }\n\
+        fault = [{ partition = { at = '4s', for = '1s', groups = [['n1']] } },
+        { pause = { at = '4s', for = '900ms', node = 'n2' } }]",
+    );
+    let partition = json(&kvsim(["run", &path, "--seed", "1", "--json"]))["partition"].take();
+    assert!(partition["reads"] == 10_000 && partition["by_time"].as_u64() < Some(4_000), "{partition}");
+}

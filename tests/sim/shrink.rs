@@ -2,7 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
+use kvsim::sim::drive::run;
+use kvsim::sim::scenario::Scenario;
+use kvsim::sim::scenario::verdict::Verdict;
+use kvsim::sim::shrink::failure::Failure;
+use kvsim::sim::shrink::listing;
+use kvsim::sim::shrink::plan::Part;
 use serde_json::Value;
 
 use crate::command::{BROKEN, Folder, LIGHT, code, command, json, kvsim, out};
@@ -188,4 +195,50 @@ fn the_original_run_is_saved_if_time_runs_out_at_once() {
     assert!(object["minimal"] == false && object["original"] == true, "{object}");
     assert!(text.contains("# Not 1-minimal: the best so far"), "{text}");
     assert_eq!(run_bare(&folder, &text, "5")["trace_hash"], run_bare(&folder, BROKEN, "1")["trace_hash"]);
+}
+
+#[test]
+fn a_plan_quotes_the_keys_of_its_expectations() {
+    let scenario = "cluster.nodes = 1\nrun.duration = '1s'\nexpect.last_read.'user:1' = ['z']\n\
+        clients.operations = [{ at = '500ms', client = 0, op = 'put', key = 'other', value = 'b', node = 'n1' },
+        { at = '600ms', client = 0, op = 'get', key = 'user:1', node = 'n1' }]";
+    let (_, text) = shrunk(&Folder::new("shrink-quotes"), scenario, "60s");
+    assert!(text.contains("1-minimal") && !text.contains("\"other\""), "{text}");
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn a_latency_that_comes_from_waiting_in_an_open_loop_can_be_shrunk() {
+    let scenario = "cluster.nodes = 1\nrun = { duration = '2s', heal_every = '0s' }\n\
+        clients = { count = 1, keys = 2, rate = 100, start = '500ms', mix = { get = 1 } }\n\
+        fault = [{ pause = { at = '1s', for = '300ms', node = 'n1' } }]\nexpect.latency.get.p90 = '50ms'";
+    let (_, text) = shrunk(&Folder::new("shrink-open"), scenario, "60s");
+    assert!(text.contains("1-minimal"), "{text}");
+}
+
+/// The run includes faults and every kind of operation and context.
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn the_plan_for_a_run_reproduces_its_history() {
+    let mix = "mix = { get = 5, update = 5, put = 5, add = 2, delete = 2, recreate = 2, stale = 2, incr = 2, \
+               sadd = 4, srem = 3, clash = 2, expire = 3, strong = 4 }";
+    for sessions in [false, true] {
+        let text = include_str!("small.toml")
+            .replace("[run]", "[run]\nheal_every = '0s'")
+            .replace("[clients]", &format!("[clients]\nsessions = {sessions}\n{mix}"));
+        let scenario = Scenario::read(&text, "small").expect("a scenario");
+        let run = |scenario: &Scenario| run::run(Arc::new(scenario.clone()), 42, false, &mut |_| {});
+        let ended = run(&scenario);
+        let plan = listing::of(&scenario, &text, &ended, &Failure::new(Verdict::Safety, "none", "none"));
+        // The listed timing replaces the `loss` and `duplication` settings.
+        let plan = plan
+            .keeping(&|part| !matches!(part, Part::Setting(_, key) if key == "loss" || key == "duplication"));
+        let listed = run(&Scenario::read(&plan.text(), "listed").expect("a scenario"));
+        let (original, listed) = (ended.world.history(), listed.world.history());
+        assert!(original.len() > 500 && original.iter().any(|operation| operation.lifetime.is_some()));
+        for (one, other) in original.iter().zip(listed) {
+            assert_eq!(one, other);
+        }
+        assert_eq!(original.len(), listed.len());
+    }
 }

@@ -62,11 +62,12 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
         checks.push(linear::of_registers(cluster, &history));
     }
     let guarantees = judge_all(cluster, &history);
-    let kept = |judged: &Judgement| {
-        judged.held == Held::Holds || promised.clone().all(|one| *one != judged.guarantee)
+    let any_is = |held| {
+        let is_promised = |judged: &Judgement| promised.clone().any(|one| *one == judged.guarantee);
+        guarantees.iter().any(|judged| judged.held == held && is_promised(judged))
     };
-    let verdict = match checks.iter().all(|check| check.ok) && guarantees.iter().all(kept) {
-        _ if history.is_empty() => Verdict::Vacuous,
+    let verdict = match checks.iter().all(|check| check.ok) && !any_is(Held::Broken) {
+        true if history.is_empty() || any_is(Held::Undecided) => Verdict::Vacuous,
         true => Verdict::Pass,
         false => Verdict::Safety,
     };

@@ -1,6 +1,7 @@
 //! `kvsim run`: runs one scenario with one seed.
 
 use std::eprintln;
+use std::format;
 use std::fs;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -27,6 +28,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     let loaded = load::subject(&typed.subject)?;
     let seed = loaded.seed(typed.seed).unwrap_or_else(new_seed);
     let loaded = loaded.for_seed(seed)?;
+    spare_scenario(typed, &loaded.text)?;
     let bar = progress_bar(&loaded.scenario);
     let began = RealInstant::now();
     let mut progress = |world: &World| bar.set_position(world.now().0 / 1_000_000);
@@ -67,6 +69,20 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         shrink::shrink_run(&loaded, &ended, &Effort::default(), false).unwrap_or_else(complain);
     }
     Ok(ended.verdict.exit_code())
+}
+
+/// Returns an error if an output would replace the scenario's file. `text` is the scenario that `--out` saves.
+fn spare_scenario(typed: &Run, text: &str) -> Result<(), String> {
+    let Ok(input) = fs::canonicalize(&typed.subject.scenario) else { return Ok(()) };
+    let copy = typed.out.as_ref().map(|folder| folder.join("scenario.toml"));
+    let copy = copy.filter(|_| fs::read(&input).is_ok_and(|bytes| bytes != text.as_bytes()));
+    let mut outputs = [&typed.html, &typed.events, &copy].into_iter().flatten();
+    match outputs.find(|path| fs::canonicalize(path).is_ok_and(|path| path == input)) {
+        Some(path) => {
+            Err(format!("kvsim: {} is the scenario; choose another path for the output", path.display()))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns a random seed that is short enough to type easily (at most six digits).

@@ -693,7 +693,7 @@ impl Cluster {
                 self.proposer.propose(me, life, current, || plan::pinned(next, me, placement, &self.view))
             }
             (None, Some(next)) => self.proposer.propose(me, life, current, || next),
-            (None, None) => Messages::new(),
+            (None, None) => self.proposer.rest(),
         }
     }
 

@@ -137,11 +137,19 @@ impl Scaling {
         self.notices.merge(notices, terms(shared, env));
     }
 
-    /// Returns the target number of members, which always suffices to give each replica of a key its own host.
+    /// Returns the target number of members, which is at least N. A shortage of hosts prevents a shrink but does not
+    /// raise the number, because an autoscaler might keep adding members to the same hosts.
     pub fn wanted(&self, placement: &Placement) -> usize {
         let layout = placement.layout();
+        let kept = if lacks_replicas(layout) { layout.members().len() } else { 0 };
+        self.for_load(placement).max(layout.n.into()).max(kept)
+    }
+
+    /// Returns the target number of members, including those that must join on new hosts to give each key N replicas.
+    fn needed(&self, placement: &Placement) -> usize {
+        let layout = placement.layout();
         let shared = if lacks_replicas(layout) { layout.members().len() - layout.hosts() } else { 0 };
-        self.for_load(placement).max(usize::from(layout.n) + shared)
+        self.wanted(placement).max(usize::from(layout.n) + shared)
     }
 
     /// Returns the number of members that the load alone calls for.
@@ -162,7 +170,7 @@ impl Scaling {
 
     /// Returns the orders that add or remove spares to move the cluster towards its target size.
     fn orders(&self, placement: &Placement, view: &ClusterView) -> Orders {
-        let (members, wanted) = (placement.layout().members(), self.wanted(placement));
+        let (members, wanted) = (placement.layout().members(), self.needed(placement));
         // While data is moving, the load calls for more members only if the disks are almost full.
         let must_wait = placement.history().is_changing() && self.for_load(placement) <= members.len();
         if wanted == members.len() || must_wait {
@@ -386,6 +394,7 @@ mod tests {
         }
         let orders = Scaling::default().orders(&placement, &bench.view);
         assert_eq!(Vec::from_iter(orders.nodes.keys().map(|node| node.0)), [5, 7]);
+        assert_eq!(Scaling::default().wanted(&placement), 4, "an autoscaler may not have another host");
     }
 
     #[test]

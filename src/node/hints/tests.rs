@@ -382,3 +382,20 @@ fn a_target_is_optional_until_a_quorum_may_rely_on_one_of_its_hints() {
         assert_eq!(hints.targets(), [listed]);
     }
 }
+
+#[test]
+fn a_required_hint_evicts_as_many_optional_ones_as_it_needs_unless_it_can_never_fit() {
+    for size in [1_500, 3_000] {
+        let mut bench = Bench::new(5);
+        let limits = &mut bench.shared.config.limits;
+        (limits.hints_bytes_max, limits.hints_dropped) = (2_000, 1);
+        let (mut hints, since) = (hints(&mut bench), bench.now.wall);
+        let mut keep = |key: u8, size: usize, since| {
+            let (key, siblings) = (Bytes::from(&[key][..]), written(&"v".repeat(size)));
+            bench.act(|replica, ctx| hints.keep(PEER, &key, &siblings, since, replica, ctx)).is_some()
+        };
+        let optional = (0..99).take_while(|&key| keep(key, 100, since)).count();
+        assert_eq!(keep(99, size, LASTING), size < 2_000);
+        assert!(if size < 2_000 { (2..optional).contains(&hints.len()) } else { hints.len() == optional });
+    }
+}

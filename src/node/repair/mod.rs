@@ -81,11 +81,11 @@ pub struct Repair {
     pub(in crate::node) merkle: MerkleRepair,
     catch_up: CatchUp,
     sent_pages: SentPages,
-    /// The end of the log as of the previous round.
-    logged: Position,
-    /// Whether a sync has taken a whole round, a sign that the disk is slow or that inputs are piling up. While this
-    /// flag is set, the node starts no Merkle comparisons, because they would find the same differences again and could
-    /// keep the node overloaded indefinitely.
+    /// The end of the log as of an earlier round, and the time of that round.
+    logged: (Position, Instant),
+    /// Whether a sync has taken a whole round and far longer than usual, a sign that the disk has slowed down or that
+    /// inputs are piling up. While this flag is set, the node starts no Merkle comparisons, because they would find the
+    /// same differences again and could keep the node overloaded indefinitely.
     is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
@@ -106,7 +106,7 @@ impl Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
             catch_up: CatchUp::default(),
             sent_pages: SentPages::default(),
-            logged: Position::default(),
+            logged: Default::default(),
             is_lagging: false,
             agreement: Agreement::default(),
             recount: Recount::new(damage),
@@ -130,15 +130,23 @@ impl Repair {
     /// worse than stale data.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         self.catch_up.round(ctx);
-        // A node with a full disk cannot sync but may still have data that other replicas lack.
-        self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
-        self.logged = replica.store.appended();
+        self.note_lag(replica, ctx);
         self.merkle.deliveries.round(ctx);
         self.merkle.listings.round(ctx.now.mono);
         self.sent_pages.round(ctx);
         self.repair_tables(replica, ctx);
         if self.compares_trees(replica, ctx) && !self.is_lagging {
             self.merkle.round(replica, ctx);
+        }
+    }
+
+    fn note_lag(&mut self, replica: &Replica, ctx: &Context) {
+        let ((position, since), engine) = (self.logged, &replica.store.engine);
+        // A node with a full disk cannot sync but may still have data that other replicas lack.
+        let is_behind = engine.durable() < position && !engine.is_full();
+        let patience = ctx.responses.disk_patience().min(ctx.config.consistency.timeout);
+        if !is_behind || ctx.now.mono.since(since) >= patience {
+            (self.is_lagging, self.logged) = (is_behind, (replica.store.appended(), ctx.now.mono));
         }
     }
 

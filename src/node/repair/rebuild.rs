@@ -254,6 +254,8 @@ impl Rebuild {
         // The engine asks writers to wait when compactions are overdue, and an ingestion would postpone them further.
         let ingests = delay == Duration::ZERO && !replica.store.engine.is_full() && job.transfer.ingests(ctx);
         let is_stored = is_purged
+            // A merge would store nothing for a key that is still in the cache, but that a repair is about to drop.
+            && !replica.store.engine.is_repairing()
             && promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
             && (!job.is_total || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| {

@@ -2,9 +2,9 @@
 //! the table with the refetched data.
 //!
 //! For example, suppose a bit flips in one block of a table. The node can no longer tell which versions the block
-//! holds, so it refuses to read or merge the block's keys. It requests the damaged range from every other replica of
-//! the affected slots ([`crate::repair::refetch`]). Once each replica has sent all its data in the range, the engine
-//! rewrites the table. The node resumes serving the block's keys only after the new table is durable.
+//! holds, so it refuses to read or merge the block's keys, unless the block is cached. It requests the damaged range
+//! from every other replica of the affected slots ([`crate::repair::refetch`]). Once each replica has sent all its data
+//! in the range, the engine rewrites the table. The node resumes serving the keys only after the new table is durable.
 //!
 //! - **No damaged key is reported as "not found" during the repair.** A single manifest edit adds the new table and
 //!   removes the damage mark.

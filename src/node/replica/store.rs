@@ -504,9 +504,13 @@ impl Store {
         missing: &mut Option<Dot>,
         disk: &mut dyn Disk,
     ) -> Result<Merged, StoreError> {
+        // Known data is stored again if a table repair may drop it, because the sender relies on this copy.
+        let data_key = |buffer: &mut Vec<u8>| keyspace::data_key(slot_of(key), key, buffer);
+        let is_at_risk =
+            self.engine.is_damaged() && self.with_key(data_key, |it, key| it.engine.is_at_risk(key, disk));
         let (ahead, before, merged, beside, swept) = self.look_at(key, disk, |held| {
             let is_nothing = held.is_empty() && news.is_empty();
-            let merged = (!is_nothing && !held.knows(news)).then(|| {
+            let merged = (!is_nothing && !held.knows(news) || is_at_risk && !held.is_empty()).then(|| {
                 let mut merged = news.clone();
                 merged.join(held);
                 merged

@@ -264,7 +264,7 @@ fn work(out: &mut Metrics, now: &Snapshot) {
     let stall = counters.stall.length(Instant::ZERO + now.report.uptime).as_millis() as f64 / 1000.0;
     out.gauge(
         "sync_wait_seconds",
-        "How long the node has been waiting for the disk to complete a sync.",
+        "How long the node has been waiting for the disk to complete a sync or a step of a background job.",
         stall,
     );
     let requests = [

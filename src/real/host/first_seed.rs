@@ -15,6 +15,7 @@ use crate::node::config::Config;
 use crate::node::look::Look;
 use crate::real::config::members::port_of;
 use crate::real::config::{NodeConfig, PEER};
+use crate::real::peers::link::RECONNECT;
 use crate::real::peers::refusals::Refusals;
 use crate::real::redis::traffic::Traffic;
 
@@ -54,7 +55,7 @@ async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
 /// Returns how long a node that has just been opened keeps its clients waiting. An empty directory does not tell a
 /// first seed whether it is new or has lost its disk. In the second case, it would report existing keys as missing and
 /// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round, but
-/// an attempt to reach a machine that was down may take three rounds to time out and be repeated.
+/// an attempt to reach a machine that was down may take [`RECONNECT`] to time out and be repeated.
 ///
 /// `process` has all members of the process. A node with the default `peer` waits only if one of them has a layout that
 /// it lacks, because no other machine can reach it.
@@ -65,9 +66,9 @@ fn client_delay(config: &NodeConfig, look: Look, process: &[Look]) -> Option<Dur
         // The previous start may have ended during the wait.
         Some(_) => config.peer != PEER && process.iter().copied().all(is_unused),
     };
-    let half_rounds = if config.peer.ip().is_loopback() { 3 } else { 8 };
-    (waits && node.seeds.first() == Some(&node.address) && node.founders == 1)
-        .then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * half_rounds / 2)
+    let round = Duration::from_nanos(node.gossip_every.as_nanos());
+    let delay = if config.peer.ip().is_loopback() { round * 3 / 2 } else { round + RECONNECT.max(round * 3) };
+    (waits && node.seeds.first() == Some(&node.address) && node.founders == 1).then_some(delay)
 }
 
 /// Returns whether a node has no keys, and no member on another host.

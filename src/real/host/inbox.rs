@@ -86,6 +86,8 @@ pub enum Event {
     PeerConnected(NodeId),
     /// A peer's connection to this node has closed.
     PeerClosed(NodeId),
+    /// After [`Event::PeerClosed`], the peer has not accepted a new connection.
+    PeerGone(NodeId),
     Client(Batch),
     Synced {
         ticket: SyncTicket,
@@ -250,6 +252,7 @@ impl Event {
             Event::Peer { .. }
             | Event::PeerConnected(_)
             | Event::PeerClosed(_)
+            | Event::PeerGone(_)
             | Event::Synced { .. }
             | Event::JobDone { .. }
             | Event::Loaded(_)
@@ -436,6 +439,11 @@ impl Inbox {
     pub fn deliver(&self, event: Event) {
         // If the owner has exited, the event is no longer relevant.
         let _ended = self.queue.send(Queued { event, bytes: None, arrived: Instant::now() });
+    }
+
+    /// Returns whether the owner has exited.
+    pub fn is_closed(&self) -> bool {
+        self.queue.is_closed()
     }
 
     fn offer(&self, event: Event, bytes: usize, bytes_max: usize) -> Result<(), Full> {

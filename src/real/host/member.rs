@@ -93,6 +93,7 @@ impl Member {
         let gauges = Gauges::spawn(disk.directory(), config.members, seat.idle.clone(), readers)?;
         let quarantine = Quarantine::open(disk.directory(), config.members > 1, node.look())?;
         let disk = Impatient::spawn(disk)?;
+        let mut counters = Counters::default();
         let owner = Owner {
             links: Links::new(
                 config.node.cluster,
@@ -105,13 +106,14 @@ impl Member {
                 Duration::from_nanos(config.node.consistency.timeout.as_nanos()),
             ),
             syncs: Syncs::new(disk.clone(), inbox.clone(), seat.clone())?,
-            jobs: jobs::spawn(&disk, &disk.traffic, &inbox)?,
+            jobs: jobs::spawn(&disk, &disk.traffic, &inbox, &mut counters.stall)?,
+            inbox: inbox.clone(),
             node,
             disk,
             out,
             clock,
             outlet,
-            counters: Counters::default(),
+            counters,
             callers: Callers::default(),
             founding: None,
             is_leftover: false,

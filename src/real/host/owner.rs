@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
 use crate::base::time;
 use crate::disk::Disk;
 use crate::node::Node;
@@ -26,7 +27,7 @@ use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::cluster;
 use crate::real::host::disk::impatient::Impatient;
-use crate::real::host::inbox::{Answer, Asked, Batch, Event, Milestone, Outlet, Ticket};
+use crate::real::host::inbox::{Answer, Asked, Batch, Event, Inbox, Milestone, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
 use crate::real::host::parked::{Parked, Prefetch};
@@ -60,6 +61,7 @@ pub struct Owner {
     pub disk: Impatient,
     pub out: Outbox,
     pub clock: Clock,
+    pub inbox: Inbox,
     pub outlet: Outlet,
     pub links: Links,
     pub syncs: Syncs,
@@ -108,8 +110,8 @@ impl fmt::Display for Ended {
             Ended::Halted(Halt::DataMissing) => f.write_str(
                 "the data directory is new, but this node is a member whose keys exist nowhere else, so it has \
                  stopped. If a volume is not mounted, mount it and start the node again. If the disk is lost, move \
-                 this directory aside and run `kvnode restore`. To give up the keys instead, start the node with \
-                 `storage.abandon_damage = true`",
+                 this directory aside and run `kvnode restore`. To accept the loss of any missing keys instead, start \
+                 the node with `storage.abandon_damage = true`; if only the layout files are missing, no key is lost",
             ),
             Ended::Misplaced => f.write_str(quarantine::ADVICE),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
@@ -253,7 +255,8 @@ impl Owner {
                 self.links.retry(node);
                 None
             }
-            Event::PeerClosed(node) => self.step(Input::PeerClosed { node }),
+            Event::PeerClosed(node) => self.probe(node),
+            Event::PeerGone(node) => self.step(Input::PeerClosed { node, is_gone: true }),
             Event::Client(batch) => self.begin(batch),
             Event::List { from, max, ticket } => self.list(from, max, ticket),
             Event::Synced { ticket, result, took } => {
@@ -307,6 +310,13 @@ impl Owner {
             Event::Died(thread) => Some(Ended::Died(thread)),
             Event::Stop => Some(self.stop()),
         }
+    }
+
+    /// Finds out whether a peer whose connection has closed is still running.
+    fn probe(&mut self, node: NodeId) -> Option<Ended> {
+        let inbox = self.inbox.clone();
+        self.links.probe(node, move || inbox.deliver(Event::PeerGone(node)));
+        self.step(Input::PeerClosed { node, is_gone: false })
     }
 
     /// Answers `KV.CLUSTER`. The status includes the problems that only the runtime can see.

@@ -224,7 +224,7 @@ fn lanes(input: &Input) -> impl Iterator<Item = Lane> {
 /// Returns the lane whose earlier inputs `input` must not overtake.
 fn followed_lane(input: &Input) -> Option<Lane> {
     match input {
-        Input::PeerClosed { node } => Some(Lane::Peer(*node)),
+        Input::PeerClosed { node, .. } => Some(Lane::Peer(*node)),
         Input::Peer { from, message: Message::Ping(_) } => Some(Lane::Peer(from.node)),
         Input::Peer { from, message: Message::Exchange(exchange) } => {
             matches!(**exchange, Exchange::Compared { .. }).then_some(Lane::Peer(from.node))

@@ -31,6 +31,7 @@ use crate::node::message::Message;
 use crate::node::outbox::{Send, Target};
 use crate::node::wire::Sender;
 use crate::real::host::disk::directory::Directory;
+use crate::real::peers::link::RECONNECT;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 
@@ -46,6 +47,11 @@ const MAY_HAVE_GROWN: &[u8] = b"other members may have joined since the backup\n
 const WAIT_ROUNDS: u64 = 30;
 /// How long another cluster has to show that it consists of a lone founder.
 const PATIENCE: Duration = Duration::from_millis(5_000);
+
+/// Returns the length of `count` gossip rounds, but at least the time that a member needs to reconnect.
+fn rounds(count: u64, look: Look) -> Duration {
+    look.config().gossip_every.saturating_mul(count).max(Duration::from_secs(RECONNECT.as_secs()))
+}
 
 pub const ADVICE: &str = "this node was restored from a backup, but has met a different cluster with the same name. \
     It has stopped so that the two are not merged.\n\
@@ -103,7 +109,7 @@ impl Quarantine {
             return Ok(Quarantine::default());
         }
         let may_have_grown = marker.metadata()?.len() > 0;
-        let span = look.config().gossip_every.saturating_mul(WAIT_ROUNDS);
+        let span = rounds(WAIT_ROUNDS, look);
         let waits_under = look.placement().filter(|_| may_have_grown).map(Placement::id);
         if waits_under.is_some() {
             info!(
@@ -124,7 +130,7 @@ impl Quarantine {
     /// Returns how much longer the node [waits for members](Quarantine::awaits_members), if it does.
     pub fn wait_left(&self, look: Look, now: Instant) -> Option<Duration> {
         self.waits_under.filter(|&layout| look.placement().is_some_and(|own| own.id() == layout))?;
-        let end = self.waits_since.unwrap_or(now) + look.config().gossip_every.saturating_mul(WAIT_ROUNDS);
+        let end = self.waits_since.unwrap_or(now) + rounds(WAIT_ROUNDS, look);
         (now < end).then(|| end.since(now))
     }
 
@@ -156,7 +162,7 @@ impl Quarantine {
             let is_witness = card.node != me.node && !card.site.shares_host(&me.site);
             if is_witness && from.layout.founding == own.id().founding {
                 let since = *self.at_home.get_or_insert(now);
-                if now.since(since) >= look.config().gossip_every.saturating_mul(ROUNDS) {
+                if now.since(since) >= rounds(ROUNDS, look) {
                     info!("this restored node has rejoined its own cluster");
                     self.lift();
                 }

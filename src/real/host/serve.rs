@@ -13,12 +13,13 @@ use std::vec::Vec;
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
-use tracing::{Instrument, Span, error_span, info, warn};
+use tracing::{Instrument, Span, error, error_span, info, warn};
 
 use crate::node::identity;
 use crate::real::admin::http::Admin;
 use crate::real::config::NodeConfig;
 use crate::real::host::descriptors::Allowed;
+use crate::real::host::disk::RealDisk;
 use crate::real::host::error::ServeError;
 use crate::real::host::first_seed::ClientHold;
 use crate::real::host::inbox::{Event, Inbox, Milestone};
@@ -50,8 +51,8 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 /// Runs the process's members until `stop` completes, then shuts them down cleanly. If one member exits on its own, the
 /// others stop too.
 ///
-/// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
-/// directory before opening any data file, and checks which node owns the data before writing.
+/// A failed startup leaves the data untouched. The process opens its ports before accessing any directory, locks all
+/// directories before opening any data file, and checks which node owns the data before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) -> Result<(), ServeError> {
     if !clock::is_set() {
         return Err(ServeError::Clock);
@@ -65,7 +66,7 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) ->
         // process dies of it, which also ends a start that hangs.
         let early = (std::process::id() == 1).then(&stop);
         let process = Process::start(config).await?;
-        let data = absolute(&config.data)?;
+        let (stop, data) = (early.unwrap_or_else(stop), absolute(&config.data)?);
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");
         if !config.users.is_empty() && config.trust.proofs() == 0 {
             warn!(
@@ -74,7 +75,7 @@ pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl Fn() -> S) ->
                 config.peer
             );
         }
-        process.serve(config, early.unwrap_or_else(stop)).await
+        process.serve(config, stop).await
     })
 }
 
@@ -152,7 +153,10 @@ impl Process {
             Some(ended) = self.owners.join_next() => Some(reason(ended)),
             () = stop => None,
         };
-        info!("stopping");
+        match failure {
+            Some(ended) if config.members > 1 => error!("stopping, because a member has halted: {ended}"),
+            _ => info!("stopping"),
+        }
         // Peer connections stay open until the last requests have finished, because those requests need responses from
         // peers. If no member is left, only the final replies remain to be sent.
         self.stop_clients.send_replace(true);
@@ -165,6 +169,11 @@ impl Process {
         while !self.owners.is_empty() {
             match tokio::time::timeout(SLOW_STOP, self.owners.join_next()).await {
                 Ok(ended) => failure = failure.or(ended.map(reason).filter(|&it| it != Ended::Stopped)),
+                // Unless a supervisor has asked for the stop, nobody would ever kill the process.
+                Err(_) if failure.is_some() => {
+                    warn!("exiting without the members that are still waiting for the disk");
+                    break;
+                }
                 Err(_) => warn!("the stop is still waiting for the disk: check the disk, or send SIGKILL"),
             }
         }
@@ -174,8 +183,8 @@ impl Process {
     }
 }
 
-/// Waits up to `patience` for the last `requests`, and longer while a transaction runs, or a pipeline or multi-step
-/// command advances. Their steps run one after another, and would otherwise be left half applied.
+/// Waits up to `patience` for the last `requests`, and longer while a transaction or a multi-step write runs, or a
+/// pipeline advances. Their steps run one after another, and would otherwise be left half applied.
 async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
     let requests = async {
         requests.await;
@@ -185,7 +194,7 @@ async fn drain(requests: impl Future, patience: Duration, traffic: &Traffic) {
     };
     let (mut requests, began, mut done) = (pin!(requests), Instant::now(), traffic.steps.get());
     while tokio::time::timeout(patience, &mut requests).await.is_err()
-        && (traffic.transactions.any() || done < traffic.steps.get())
+        && (traffic.writers.any() || done < traffic.steps.get())
     {
         if began.elapsed() > TRANSACTIONS_MAX {
             return warn!(
@@ -246,8 +255,9 @@ async fn open_ports(config: &NodeConfig) -> Result<(Vec<Seat>, Vec<Ports>), Serv
 
 fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, ServeError> {
     let is_restored = config.of_members().any(|member| member.data.join(quarantine::MARKER).exists());
-    let open = |(config, seat): (NodeConfig, &Seat)| {
-        let mut disk = folder::open(&config.data).map_err(ServeError::Folder)?;
+    let disks = config.of_members().map(|config| folder::open(&config.data).map_err(ServeError::Folder));
+    let disks = disks.collect::<Result<Vec<_>, _>>()?;
+    let open = |((config, seat), mut disk): ((NodeConfig, &Seat), RealDisk)| {
         // A new member joins its restored siblings, and would then spread their layouts. A first seed founds a cluster
         // instead, and could not yield to them from within a quarantine.
         let is_founder = config.node.seeds.first().is_none_or(|seed| *seed == config.node.address);
@@ -256,7 +266,7 @@ fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, Serv
         }
         Member::open(&config, if config.syncs { disk } else { disk.without_syncs() }, seat)
     };
-    let members = config.of_members().zip(seats).map(open).collect::<Result<Vec<_>, _>>()?;
+    let members = config.of_members().zip(seats).zip(disks).map(open).collect::<Result<Vec<_>, _>>()?;
     for unused in folder::of_members(&config.data).iter().flatten().skip(members.len()) {
         warn!(
             "{} belongs to a member that is not running: increase `members` again or, if `kvnode cluster remove` has \
@@ -314,7 +324,7 @@ mod tests {
     async fn a_stop_waits_for_a_slow_step_of_a_transaction() {
         let traffic = Traffic::default();
         let transaction = async {
-            let running = traffic.transactions.begin();
+            let running = traffic.writers.begin();
             tokio::time::sleep(Duration::from_millis(100)).await;
             drop(running);
             core::future::pending::<()>().await;

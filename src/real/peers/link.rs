@@ -51,6 +51,8 @@ const NO_GREETING: &str = "the port is open but does not answer: check that it i
 /// The minimum and maximum backoff after a failed connection attempt. The backoff doubles with each consecutive
 /// failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// How long a link may need to reach a machine that has come back, however short the gossip rounds are.
+pub const RECONNECT: Duration = CONNECT.saturating_add(BACKOFF.1);
 /// The least patience. TCP needs this long for two retransmissions.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
@@ -75,6 +77,8 @@ pub struct Links {
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
+    /// The latest [probe](Links::probe) of each peer.
+    probes: BTreeMap<NodeId, AbortHandle>,
     /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
     /// When the link to each peer was last checked for a stall, and the peers that did not reply then.
@@ -160,6 +164,7 @@ impl Links {
             runtime,
             nodes,
             links,
+            probes: BTreeMap::new(),
             fresh: Vec::new(),
             unresponsive: (Instant::now(), BTreeSet::new()),
             refusals: Refusals::default(),
@@ -185,6 +190,7 @@ impl Links {
 
     /// Drops the address of `node`, and closes the link to it unless another node uses that address.
     pub fn forget(&mut self, node: NodeId) {
+        self.cancel_probe(node);
         let before = self.nodes.remove(&node);
         self.close_unused(before);
     }
@@ -198,10 +204,35 @@ impl Links {
 
     /// Cuts short the backoff before the next attempt to connect to `node`. Call this method when a connection arrives
     /// from `node`, which proves that the peer is running.
-    pub fn retry(&self, node: NodeId) {
+    pub fn retry(&mut self, node: NodeId) {
+        self.cancel_probe(node);
         if let Some(link) = self.nodes.get(&node).and_then(|address| self.links.get(address)) {
             link.queue.retry.notify_one();
         }
+    }
+
+    /// Calls `if_gone` unless `node` promptly answers the greeting of a new connection. A proxy or a firewall may have
+    /// reset the previous one, and a proxy accepts connections even if nothing is behind it.
+    pub fn probe(&mut self, node: NodeId, if_gone: impl FnOnce() + Send + 'static) {
+        self.cancel_probe(node);
+        let Some(address) = self.nodes.get(&node) else { return if_gone() };
+        let (mut name, trust) = (Name::new(address.to_string(), self.resolver), self.trust.clone());
+        let patience = self.timing.patience;
+        // Only a running node can refuse the credentials. A local firewall gives an error of the same kind.
+        let is_refusal = |error: io::Error| {
+            error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_none()
+        };
+        let probe = self.runtime.spawn(async move {
+            let opened = tokio::time::timeout(patience, open(&mut name, &trust, &mut 0, patience)).await;
+            if !opened.is_ok_and(|opened| opened.err().is_none_or(is_refusal)) {
+                if_gone();
+            }
+        });
+        self.probes.insert(node, probe.abort_handle());
+    }
+
+    fn cancel_probe(&mut self, node: NodeId) {
+        self.probes.remove(&node).iter().for_each(AbortHandle::abort);
     }
 
     /// Replaces the connection to each peer that has not replied for a while. Call this method often. A node
@@ -476,6 +507,31 @@ mod tests {
             }
         }
         panic!("the link did not connect within ten seconds");
+    }
+
+    #[tokio::test]
+    async fn a_probe_succeeds_only_if_the_peer_answers_the_greeting() {
+        let secrets = Secrets::default();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let address = listener.local_addr().expect("the listener has an address");
+        let mut links = Links::new(CLUSTER, secrets.clone().into(), VALUE_MAX, Handle::current());
+        links.learn(NodeId(2), &Address(address.to_string().into()));
+        let mut probe = || {
+            let (tell, told) = tokio::sync::oneshot::channel();
+            links.probe(NodeId(2), move || tell.send(()).expect("the test waits"));
+            told
+        };
+        for is_running in [true, false] {
+            let told = probe();
+            let mut stream = listener.accept().await.expect("the connection is accepted").0;
+            if is_running {
+                answer(&mut stream, &secrets).await.expect("the cluster has no secret");
+            }
+            drop(stream);
+            assert_eq!(told.await.is_err(), is_running);
+        }
+        drop(listener);
+        assert_eq!(probe().await, Ok(()));
     }
 
     #[tokio::test]

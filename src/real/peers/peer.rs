@@ -104,6 +104,9 @@ impl Serve for Peers {
     }
 
     async fn serve(self, stream: Stream, proof: Proof, mut stop: watch::Receiver<bool>) {
+        if self.inbox.is_closed() {
+            return; // A greeting would tell the peer's probe that this node is still running.
+        }
         let (from, mut pinned) = (stream.peer_addr().ok(), None);
         let serving = async {
             let (stream, keys) = self.trust.accept(stream).await?;

@@ -121,6 +121,12 @@ impl Handle {
         Duration::from_nanos(timeout.unwrap_or(self.server.node.consistency.timeout).as_nanos())
     }
 
+    /// Returns a handle whose requests time out after at most `millis`.
+    pub fn within(&self, millis: u64) -> Handle {
+        let timeout = time::Duration::from_millis(millis.min(self.timeout().as_millis() as u64));
+        Handle { options: Options { timeout: Some(timeout), ..self.options.clone() }, ..self.clone() }
+    }
+
     /// Returns a handle for a step that drops what it has read. The memory is charged only while that handle exists,
     /// and the step has a read limit of its own.
     pub fn for_step(&self) -> Handle {

@@ -691,8 +691,9 @@ impl Session {
         let timeout = task.options.timeout;
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         let (counted, begin_work) = (self.server.traffic.tasks.begin(), self.working.later());
+        let writer = touches.iter().any(|touch| touch.writes).then(|| self.server.traffic.writers.begin());
         tokio::spawn(async move {
-            let _counted = counted;
+            let _counted = (counted, writer);
             // By now, the session no longer charges for the same bytes.
             handle.charge.add(bytes);
             let (handle, turns) = handle.in_lanes(lanes);

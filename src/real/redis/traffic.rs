@@ -53,7 +53,8 @@ pub struct Traffic {
     pub steps: Count,
     /// The multi-step commands, including the transactions. They can outlive their connections.
     pub tasks: Running,
-    pub transactions: Running,
+    /// The transactions, and the other multi-step commands that write.
+    pub writers: Running,
     /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,
     /// The number of bytes received from clients.

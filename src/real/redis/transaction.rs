@@ -196,7 +196,7 @@ impl Transaction {
     ///
     /// Unless the caller holds the turns for all keys, each command takes its own.
     pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
-        let _running = handle.server.traffic.transactions.begin();
+        let _running = handle.server.traffic.writers.begin();
         if watches.is_refused {
             return Err(format!(
                 "EXECABORT nothing was run, because an earlier WATCH on this connection was refused: a client can \

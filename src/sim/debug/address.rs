@@ -23,7 +23,7 @@ pub fn command(edit: &Edit) -> String {
         Edit::Next(Change::Delay(by)) => format!("delay {}ns", by.0),
         Edit::Reseed(salt) => format!("reseed {salt}"),
         Edit::Calm => "calm".into(),
-        Edit::Epilogue => "epilogue".into(),
+        Edit::Sequel(sequel) => sequel.name().into(),
         Edit::Extend(end) => format!("extend {}ns", end.0),
         Edit::Reboot(node) => format!("reboot n{}", node + 1),
         Edit::Faults { typed, .. } => format!("fault {typed}"),
@@ -37,9 +37,10 @@ pub fn fingerprint(world: &World) -> String {
 /// Returns the commands that lead from the start of a run to the moment at `address`.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
-        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "epilogue" | "extend" | "reboot" | "") => {
-            part.into()
-        }
+        Some(
+            "omit" | "delay" | "fault" | "reseed" | "calm" | "service" | "epilogue" | "extend" | "reboot"
+            | "",
+        ) => part.into(),
         _ => format!("goto {part}"),
     })
 }

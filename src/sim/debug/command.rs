@@ -8,11 +8,11 @@ use std::vec::Vec;
 use serde_json::json;
 use toml::{Table, Value};
 
-use super::condition::{CONDITIONS, Condition, node};
+use super::condition::{CONDITIONS, Condition, key, node};
 use super::session::{Edit, Interrupted, Session};
 use super::{Reply, address, compare, data, show, why};
-use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant, SPANS};
+use crate::sim::drive::sequel::Sequel;
 use crate::sim::explain::words;
 use crate::sim::report::{failure, story};
 use crate::sim::scenario::Scenario;
@@ -21,7 +21,7 @@ use crate::sim::world::fault::{Action, Fault};
 use crate::sim::world::{Change, World};
 
 /// The syntax and description of each command.
-pub const COMMANDS: [(&str, &str); 30] = [
+pub const COMMANDS: [(&str, &str); 31] = [
     ("next [COUNT]", "step forward one or more events"),
     ("next n3", "go to the next event on a node"),
     ("back [COUNT]", "step back one or more events"),
@@ -47,6 +47,7 @@ pub const COMMANDS: [(&str, &str); 30] = [
     ("reseed 7", "generate different latencies and operations from now on"),
     ("reboot NODE", "cut power to a running node and restart it immediately"),
     ("calm", "stop the clients and end all faults, as in a healed copy"),
+    ("service", "at the end of the run, continue with the requests of the `service` check"),
     ("epilogue", "at the end of the run, continue with its epilogue"),
     ("extend 90s", "at the end of the run, let it continue until that time"),
     ("undo", "undo the last change and rewind to where it was made"),
@@ -131,7 +132,7 @@ impl Debugger {
             ["reseed", salt] => self.change(Edit::Reseed(number(salt)?)),
             ["reboot", name] => self.change(Edit::Reboot(node(self.session.world(), name)?)),
             ["calm"] => self.change(Edit::Calm),
-            ["epilogue"] => self.change(Edit::Epilogue),
+            [name] if let Some(sequel) = Sequel::named(name) => self.change(Edit::Sequel(sequel)),
             ["extend", end] => self.change(Edit::Extend(Instant::ZERO + Duration::parse(end).ok_or(SPANS)?)),
             ["undo"] if self.session.undo() => Ok(self.place()),
             ["undo"] => Err("there is no change to undo".into()),
@@ -169,7 +170,7 @@ impl Debugger {
 
     /// Describes a node or a key.
     fn show(&self, what: &str) -> Answer {
-        let (world, key) = (self.session.world(), Bytes::from(what));
+        let (world, key) = (self.session.world(), key(what));
         let is_name = what.strip_prefix('n').is_some_and(|number| number.parse::<u64>().is_ok());
         match node(world, what) {
             Ok(number) => {
@@ -273,9 +274,9 @@ impl Debugger {
                 Ok(which @ 1..) => why::operation(&mut self.session, which - 1, self.width),
                 _ => Err("operations are numbered from 1".into()),
             },
-            [name, "has", key] | [name, key] => {
+            [name, "has", typed] | [name, typed] => {
                 let node = node(self.session.world(), name)?;
-                Ok(why::data(&mut self.session, node, &Bytes::from(key), self.width))
+                Ok(why::data(&mut self.session, node, &key(typed), self.width))
             }
             [who, "down", whom] => {
                 let world = self.session.world();
@@ -379,17 +380,10 @@ fn number(text: &str) -> Result<u64, String> {
 
 /// Parses a time such as `1.5s` or `300ms`.
 fn seconds(text: &str) -> Option<Instant> {
-    let whole = Duration::parse(text).map(|span| Instant(span.0));
-    whole.or_else(|| {
-        let seconds: f64 = text.strip_suffix('s')?.parse().ok()?;
-        // The times of events are printed in whole microseconds, and such a time has to include its event.
-        let rest = if text.split_once('.').is_some_and(|(_, digits)| digits.len() == "000000s".len()) {
-            999
-        } else {
-            0
-        };
-        (0.0..1e9).contains(&seconds).then(|| Instant((seconds * 1e9).round() as u64 + rest))
-    })
+    // The times of events are printed in whole microseconds, and such a time has to include its event.
+    let digits = text.strip_suffix('s').and_then(|number| number.split_once('.')).map(|(_, digits)| digits);
+    let is_printed = digits.is_some_and(|it| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_digit()));
+    Some(Instant::ZERO + Duration::parse(text)? + Duration(if is_printed { 999 } else { 0 }))
 }
 
 /// Explains why a line that begins with `word` is not a command.

@@ -60,10 +60,29 @@ pub fn node(world: &World, name: &str) -> Result<usize, String> {
         .ok_or_else(|| format!("{name} is not a node: expected a name from n1 to n{nodes}"))
 }
 
+/// Parses a key as the reports print it. The escapes also let a key contain a space (`\x20`) or a semicolon (`\x3b`).
+pub fn key(typed: &str) -> Bytes {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let (mut key, mut rest) = (Vec::new(), typed.as_bytes());
+    loop {
+        let (byte, later) = match rest {
+            [b'\\', b'x', high, low, later @ ..] if let Some((high, low)) = digit(high).zip(digit(low)) => {
+                ((16 * high + low) as u8, later)
+            }
+            [b'\\', b'n', later @ ..] => (b'\n', later),
+            [b'\\', b'r', later @ ..] => (b'\r', later),
+            [b'\\', b't', later @ ..] => (b'\t', later),
+            [b'\\', byte @ (b'\\' | b'\'' | b'"'), later @ ..] | [byte, later @ ..] => (*byte, later),
+            [] => return Bytes::from(&key[..]),
+        };
+        key.push(byte);
+        rest = later;
+    }
+}
+
 impl Condition {
     /// Parses a condition from a list of words.
     pub fn parse(world: &World, words: &[&str]) -> Result<Condition, String> {
-        let key = |key: &str| Bytes::from(key);
         let (what, of) = match *words {
             [who, "has", of] => (What::Has(node(world, who)?, key(of)), Some(key(of))),
             [of, "changes"] => (What::Changes, Some(key(of))),

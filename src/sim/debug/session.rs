@@ -16,9 +16,10 @@ use super::show;
 use crate::base::sorted::SortedMap;
 use crate::base::time::Instant;
 use crate::sim::drive::conclude::is_undamaged;
-use crate::sim::drive::epilogue::{self, Epilogue};
+use crate::sim::drive::epilogue;
 use crate::sim::drive::heal::{ASK_EVERY, has_recovered};
 use crate::sim::drive::run::{self, Ended, TELL_EVERY};
+use crate::sim::drive::sequel::{Sequel, Underway};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::report::story;
 use crate::sim::scenario::Scenario;
@@ -40,8 +41,8 @@ pub enum Edit {
     Reseed(u64),
     /// Stops the clients and ends all faults, as in a healed copy.
     Calm,
-    /// Continues a run that has ended with its [`Epilogue`].
-    Epilogue,
+    /// Continues a run that has ended with the requests of a check.
+    Sequel(Sequel),
     /// Lets a run that has ended continue until the given time, as the `cleanup` and `rest` checks do.
     Extend(Instant),
     /// Makes a node lose power and restart.
@@ -55,14 +56,14 @@ pub enum Edit {
 struct Snapshot {
     simulation: Simulation,
     history: Bookmark,
-    epilogue: Option<Epilogue>,
+    sequel: Option<Underway>,
 }
 
 impl Snapshot {
-    fn of(simulation: &Simulation, epilogue: Option<&Epilogue>) -> Snapshot {
+    fn of(simulation: &Simulation, sequel: Option<&Underway>) -> Snapshot {
         let mut simulation = simulation.clone();
         let history = simulation.world.drop_history();
-        Snapshot { simulation, history, epilogue: epilogue.cloned() }
+        Snapshot { simulation, history, sequel: sequel.cloned() }
     }
 
     fn world(&self) -> &World {
@@ -79,8 +80,8 @@ pub struct Session {
     /// The scenario as it was before any change.
     scenario: Arc<Scenario>,
     now: Simulation,
-    /// The epilogue, if it has begun.
-    epilogue: Option<Epilogue>,
+    /// The sequel, if it has begun.
+    sequel: Option<Underway>,
     /// A description of the last event.
     last: Option<String>,
     copies: SortedMap<u64, Snapshot>,
@@ -101,7 +102,7 @@ impl Session {
             interrupt: Arc::default(),
             scenario,
             now,
-            epilogue: None,
+            sequel: None,
             last: None,
             copies,
             copy_every: COPY_EVERY,
@@ -130,8 +131,8 @@ impl Session {
 
     /// Returns whether the run has ended, either because the cluster has recovered or because time has run out.
     pub fn is_over(&self) -> bool {
-        if let Some(epilogue) = &self.epilogue {
-            return epilogue.is_over();
+        if let Some(sequel) = &self.sequel {
+            return sequel.is_over();
         }
         let (world, plan) = (self.world(), self.world().scenario());
         let calm = Instant::ZERO + plan.duration;
@@ -167,13 +168,13 @@ impl Session {
         if self.is_over() {
             return false;
         }
-        match &mut self.epilogue {
-            Some(epilogue) => epilogue.step(&mut self.now),
+        match &mut self.sequel {
+            Some(sequel) => sequel.step(&mut self.now),
             None => drop(self.now.step()),
         }
         let events = self.events();
         for (_, edit) in self.edits.iter().filter(|(at, _)| *at == events) {
-            self.epilogue = self.epilogue.take().or(enact(&mut self.now, edit));
+            self.sequel = self.sequel.take().or(enact(&mut self.now, edit));
         }
         if events.is_multiple_of(self.copy_every) && !self.copies.contains_key(&events) {
             self.copies.insert(events, self.snapshot());
@@ -186,7 +187,7 @@ impl Session {
     }
 
     fn snapshot(&self) -> Snapshot {
-        Snapshot::of(&self.now, self.epilogue.as_ref())
+        Snapshot::of(&self.now, self.sequel.as_ref())
     }
 
     /// Moves to just after `event`, or to the end of the run if that comes first.
@@ -239,8 +240,8 @@ impl Session {
         let copy = self.copies.range(..=event).next_back().expect("the initial snapshot is always kept");
         let nearby =
             self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world().events()));
-        let Snapshot { simulation, history, epilogue } = nearby.unwrap_or(copy.1);
-        self.epilogue.clone_from(epilogue);
+        let Snapshot { simulation, history, sequel } = nearby.unwrap_or(copy.1);
+        self.sequel.clone_from(sequel);
         let later = mem::replace(&mut self.now, simulation.clone());
         self.now.world.restore_history(history, later.world);
     }
@@ -273,24 +274,26 @@ impl Session {
         let is_ordered = |(at, edit): &(u64, Edit)| *at <= self.events() && matches!(edit, Edit::Calm);
         let is_calm = self.world().is_calm() || self.edits.iter().any(is_ordered);
         match *edit {
-            _ if self.epilogue.is_some() => Some("an epilogue cannot be changed: go back to the run first"),
-            Edit::Epilogue | Edit::Extend(_) if !self.is_over() => {
+            _ if self.sequel.is_some() => {
+                Some("a check's requests cannot be changed: go back to the run first")
+            }
+            Edit::Sequel(_) | Edit::Extend(_) if !self.is_over() => {
                 Some("the run has not ended: use `goto end` first")
             }
             Edit::Extend(end) => {
                 (end <= self.world().now()).then_some("that time has passed: give a later one")
             }
             _ if self.extension().is_some() => Some("an extension cannot be changed: `undo` it first"),
-            Edit::Epilogue if self.scenario.epilogue == 0 => {
+            Edit::Sequel(Sequel::Epilogue) if self.scenario.epilogue == 0 => {
                 Some("this run has no epilogue: set `run.epilogue` in its scenario")
             }
-            Edit::Epilogue if !epilogue::applies(self.world()) => {
+            Edit::Sequel(Sequel::Epilogue) if !epilogue::applies(self.world()) => {
                 Some("a run with more than 16 nodes, a casualty or a damaged disk has no epilogue")
             }
-            Edit::Epilogue if !has_recovered(self.world()) => {
-                Some("the cluster has not recovered, so this run has no epilogue")
+            Edit::Sequel(_) if !has_recovered(self.world()) => {
+                Some("the cluster has not recovered, so the run has no such check")
             }
-            Edit::Epilogue => None,
+            Edit::Sequel(_) => None,
             _ if self.is_over() => Some("the run has ended, so nothing is left to change: go back first"),
             Edit::Faults { .. } if is_calm => {
                 Some("no fault starts in the calm phase: go back first, or use `reboot`")
@@ -305,7 +308,7 @@ impl Session {
     /// numbers lose their meaning.
     pub fn edit(&mut self, edit: Edit) -> Vec<(u64, Edit)> {
         let events = self.events();
-        self.epilogue = enact(&mut self.now, &edit);
+        self.sequel = enact(&mut self.now, &edit);
         let discarded = self.edits.split_off(self.edits.partition_point(|(at, _)| *at <= events));
         self.edits.push((events, edit));
         self.copies.retain(|at, _| *at < events);
@@ -323,7 +326,7 @@ impl Session {
         self.copies.retain(|copy, _| *copy < at);
         self.nearby = None;
         if at == 0 {
-            (self.now, self.epilogue) = (begin(self.scenario.clone(), self.world().seed()), None);
+            (self.now, self.sequel) = (begin(self.scenario.clone(), self.world().seed()), None);
             self.edits.iter().for_each(|(_, edit)| apply(&mut self.now.world, edit));
             self.copies.insert(0, self.snapshot());
         }
@@ -341,10 +344,11 @@ fn begin(scenario: Arc<Scenario>, seed: u64) -> Simulation {
     simulation
 }
 
-/// Applies an edit, and returns the epilogue if the edit begins one.
-fn enact(simulation: &mut Simulation, edit: &Edit) -> Option<Epilogue> {
+/// Applies an edit, and returns the sequel if the edit begins one.
+fn enact(simulation: &mut Simulation, edit: &Edit) -> Option<Underway> {
     apply(&mut simulation.world, edit);
-    matches!(edit, Edit::Epilogue).then(|| Epilogue::begin(simulation))
+    let Edit::Sequel(sequel) = edit else { return None };
+    Some(sequel.begin(simulation))
 }
 
 fn apply(world: &mut World, edit: &Edit) {
@@ -352,8 +356,8 @@ fn apply(world: &mut World, edit: &Edit) {
         Edit::Next(change) => world.change_next(*change),
         Edit::Reseed(salt) => world.reseed(*salt),
         Edit::Calm => world.calm_next(),
-        // A complete run performs its epilogue and its later checks in copies anyway.
-        Edit::Epilogue | Edit::Extend(_) => {}
+        // A complete run performs its sequels and its later checks in copies anyway.
+        Edit::Sequel(_) | Edit::Extend(_) => {}
         Edit::Reboot(node) => world.reboot_next(*node),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
@@ -370,7 +374,8 @@ mod tests {
 
     #[test]
     fn a_run_that_has_ended_can_be_extended() {
-        let mut session = Session::new(Arc::new(Scenario::read(SMALL, "small").expect("a scenario")), 1);
+        let scenario = Scenario::read("cluster.nodes = 2\nrun.duration = '2s'\nclients.rate = 10", "tiny");
+        let mut session = Session::new(Arc::new(scenario.expect("a scenario")), 1);
         assert!(session.obstacle(&Edit::Extend(Instant(u64::MAX))).is_some());
         session.go_to_end();
         let (ended, later) = (session.events(), session.world().now() + Duration::from_secs(5));

@@ -55,9 +55,13 @@ pub fn in_flight(world: &World, node: Option<usize>) -> impl Iterator<Item = (In
     world.pending().filter(move |(_, event)| ends(event).is_some_and(is_wanted))
 }
 
-/// Returns the sender and the recipient of a frame, or `None` for any other event.
+/// Returns the sender and the recipient of a frame or of a connection's end, or `None` for any other event.
 fn ends(event: &Event) -> Option<(usize, usize)> {
-    let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { return None };
+    let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. } | Event::Closed { from, to }) =
+        *event
+    else {
+        return None;
+    };
     Some((from as usize, to as usize))
 }
 

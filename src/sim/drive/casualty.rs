@@ -147,7 +147,7 @@ mod tests {
     fn world(dead: &str, seconds: u64) -> World {
         let text = format!(
             "cluster.nodes = 5\nrun = {{ duration = '9s', casualties = {{ at = '3s', nodes = [{dead}] }} }}
-             clients = {{ start = '1s', rate = 100, mix = {{ put = 1 }} }}
+             clients = {{ start = '1s', rate = 20, mix = {{ put = 1 }} }}
              fault = [{{ partition = {{ at = '2s', groups = [['n5']] }} }}]"
         );
         let mut simulation = Simulation::new(Arc::new(Scenario::read(&text, "dead").expect("valid")), 1);

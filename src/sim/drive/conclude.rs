@@ -220,13 +220,16 @@ fn missed_changes(world: &World, changes: &Changes) -> Vec<String> {
     reasons
 }
 
+const REFUSED: &str = "was refused by the budget, which protects the last copy of each write and a majority of the \
+                       members: leave more time after other faults, or add nodes";
+
 /// Returns one reason for each declared fault or fault rate that had no effect.
 fn idle_faults(world: &World) -> Vec<String> {
     let scenario = world.scenario();
     let mut reasons = Vec::new();
     for (fault, effect) in world.faults().iter().zip(world.effects()).filter(|(fault, _)| !fault.drawn) {
         if !effect.effective {
-            let why = if effect.refused { "was refused by the budget" } else { "had no effect" };
+            let why = if effect.refused { REFUSED } else { "had no effect" };
             reasons.push(format!("the {} at {} {why}", fault.action.kind(), fault.at));
         }
     }

@@ -75,8 +75,7 @@ pub struct Epilogue {
 
 /// Runs the epilogue on a copy of a recovered cluster. Returns `None` if there is none.
 pub fn check(recovered: &mut Simulation) -> Option<Check> {
-    applies(&recovered.world)
-        .then(|| recovered.with_copy(|copy| Epilogue::begin(copy).finish(copy, &mut |_| {})))
+    applies(&recovered.world).then(|| recovered.with_copy(|copy| Epilogue::begin(copy).finish(copy)))
 }
 
 /// Returns whether the recovered cluster in `world` has an epilogue. A casualty may have taken the last intact copy.
@@ -112,12 +111,10 @@ impl Epilogue {
         }
     }
 
-    /// Runs the rest of the epilogue, and calls `tell` before each event and after the last one.
-    pub fn finish(mut self, simulation: &mut Simulation, tell: &mut dyn FnMut(&World)) -> Check {
-        tell(&simulation.world);
+    /// Runs the rest of the epilogue.
+    pub fn finish(mut self, simulation: &mut Simulation) -> Check {
         while !self.is_over() {
             self.step(simulation);
-            tell(&simulation.world);
         }
         let mut findings = Findings::default();
         if let Some(Err(finding)) = self.verdict.take() {

@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn clones_are_due_after_faults_and_at_regular_intervals() {
-        let mut simulation = simulation(SMALL, Duration::ZERO);
+        let mut simulation = simulation(include_str!("../../../tests/sim/light.toml"), Duration::ZERO);
         let mut heals = Heals::new(HealPlan { every: Duration::from_secs(20) });
         let mut due = Vec::new();
         while simulation.world.now() < Instant::ZERO + Duration::from_secs(10) {

@@ -26,6 +26,10 @@ pub fn next(world: &World) -> Option<String> {
 pub fn describe(world: &World, event: &Event) -> String {
     let (kind, whom) = event.label();
     let cluster = world.scenario().nodes[0].cluster;
+    let operation = |ordinal| match &world.clients[whom as usize].open {
+        Some(open) if open.ordinal == ordinal => format!("(op {})", open.index + 1),
+        _ => "(an abandoned operation)".into(),
+    };
     match event {
         Event::Deliver { from, to, frame, .. } | Event::Garbled { from, to, frame, .. } => {
             format!("{kind} n{} -> n{} {}", from + 1, to + 1, message(cluster, frame))
@@ -43,10 +47,10 @@ pub fn describe(world: &World, event: &Event) -> String {
         Event::Slice { job, .. } => format!("{kind} n{} {job:?}", whom + 1),
         Event::Issue { .. } | Event::Impatience { .. } => format!("{kind} client {whom}"),
         Event::List => "list keys".into(),
-        Event::Request { ordinal, .. } => format!("{kind} client {whom} operation {ordinal}"),
+        Event::Request { ordinal, .. } => format!("{kind} client {whom} {}", operation(*ordinal)),
         Event::Answer { ordinal, outcome, .. } => match outcome {
-            Some(outcome) => format!("{kind} client {whom} operation {ordinal} {outcome:?}"),
-            None => format!("{kind} client {whom} operation {ordinal} connection refused"),
+            Some(outcome) => format!("{kind} client {whom} {} {outcome:?}", operation(*ordinal)),
+            None => format!("{kind} client {whom} {} connection refused", operation(*ordinal)),
         },
         Event::Fault { index }
         | Event::Aim { index }

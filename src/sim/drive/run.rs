@@ -16,6 +16,7 @@ use crate::base::checksum::state_hash;
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::conclude::{Conclusion, Stop, conclude, cut_short, is_undamaged};
 use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
+use crate::sim::drive::sequel::Sequel;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
 use crate::sim::drive::{casualty, cleanup, epilogue, rest, service};
@@ -53,9 +54,9 @@ impl Ended {
         self.checks.iter().any(|check| check.name == "heal" && !check.ok)
     }
 
-    /// Returns whether the first check that failed is the [epilogue], which continues a copy of the final state.
-    pub fn failed_in_epilogue(&self) -> bool {
-        self.checks.iter().find(|check| !check.ok).is_some_and(|check| check.name == epilogue::NAME)
+    /// Returns the first check that failed, if it continues a copy of the final state with requests of its own.
+    pub fn failed_sequel(&self) -> Option<Sequel> {
+        Sequel::named(self.checks.iter().find(|check| !check.ok)?.name)
     }
 }
 

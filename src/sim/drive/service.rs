@@ -24,10 +24,12 @@ use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::report::story;
+use crate::sim::world::World;
 use crate::sim::world::operation::{Class, Kind, Operation};
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
 use crate::sim::world::workload::script::{Carried, Listed, Script};
 
+pub const NAME: &str = "service";
 /// The time within which every node must serve a read and a write. Nodes may need most of this time to detect that
 /// another node is back.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -41,76 +43,129 @@ const WRONG_REGISTER: &str = "wrong-register";
 
 /// Checks that the nodes of a recovered cluster serve reads and writes.
 pub fn check(recovered: &mut Simulation) -> Check {
-    recovered.with_copy(serve)
+    recovered.with_copy(|copy| {
+        let mut service = Service::begin(copy);
+        while !service.is_over() {
+            service.step(copy);
+        }
+        service.conclude(copy)
+    })
 }
 
-fn serve(simulation: &mut Simulation) -> Check {
-    let (began, earlier) = (simulation.world.now(), simulation.world.history().len());
-    let known = simulation.judge.violations().len();
-    let had_kept_votes = simulation.judge.consensus_checks().all(|check| check.ok);
-    let nodes: Vec<usize> = match simulation.world.has_casualties() {
-        true => casualty::survivors(&simulation.world).map(|(host, _)| host).take(NODES_MAX).collect(),
-        false => (0..simulation.world.hosts().len()).take(NODES_MAX).collect(),
-    };
-    let strong = simulation.world.scenario().nodes[0].strong.clone();
-    let has_only_strong_keys = strong.cover(b"k");
-    let registers = last_registers(simulation.world.history());
-    let plan = ClientPlan { strong, ..plan(&nodes, began) };
-    simulation.world.employ(plan.clone());
-    if !registers.is_empty() {
-        let script =
-            Script::new(registers.iter().zip(0..).map(|(key, rank)| changes(key, rank, &plan)).collect());
-        simulation.world.employ(ClientPlan { count: registers.len() as u32, script, ..plan });
+/// The check in progress.
+#[derive(Clone)]
+pub struct Service {
+    began: Instant,
+    /// The time at which the check next examines the responses, unless it is over.
+    next_look: Option<Instant>,
+    /// The numbers of operations and violations that the run itself has produced.
+    earlier: usize,
+    known: usize,
+    had_kept_votes: bool,
+    nodes: Vec<usize>,
+    registers: SortedSet<Bytes>,
+}
+
+impl Service {
+    pub fn begin(simulation: &mut Simulation) -> Service {
+        let Simulation { world, judge } = simulation;
+        let (began, earlier) = (world.now(), world.history().len());
+        let nodes: Vec<usize> = match world.has_casualties() {
+            true => casualty::survivors(world).map(|(host, _)| host).take(NODES_MAX).collect(),
+            false => (0..world.hosts().len()).take(NODES_MAX).collect(),
+        };
+        let registers = last_registers(world.history());
+        let plan = ClientPlan { strong: world.scenario().nodes[0].strong.clone(), ..plan(&nodes, began) };
+        world.employ(plan.clone());
+        if !registers.is_empty() {
+            let script =
+                Script::new(registers.iter().zip(0..).map(|(key, rank)| changes(key, rank, &plan)).collect());
+            world.employ(ClientPlan { count: registers.len() as u32, script, ..plan });
+        }
+        let (known, had_kept_votes) =
+            (judge.violations().len(), judge.consensus_checks().all(|check| check.ok));
+        Service {
+            began,
+            next_look: Some(began + LOOK_EVERY),
+            earlier,
+            known,
+            had_kept_votes,
+            nodes,
+            registers,
+        }
     }
-    let (mut unserved, mut changed): (SortedSet<(usize, bool)>, SortedSet<Bytes>) = Default::default();
-    let mut until = began;
-    while until < began + WITHIN {
-        until += LOOK_EVERY;
-        simulation.run_until(until);
-        unserved = nodes.iter().flat_map(|&node| [(node, false), (node, true)]).collect();
-        for operation in simulation.world.history()[earlier..].iter().filter(|one| one.class() == Class::Ok) {
-            changed.extend(registers.contains(&operation.key).then(|| operation.key.clone()));
-            if !operation.is_strong || has_only_strong_keys {
-                unserved.remove(&(operation.node as usize - 1, operation.is_write()));
+
+    pub fn is_over(&self) -> bool {
+        self.next_look.is_none()
+    }
+
+    /// Processes the next event, and examines the responses if it was the last one before the next look.
+    pub fn step(&mut self, simulation: &mut Simulation) {
+        simulation.step();
+        let world = &simulation.world;
+        while let Some(look) = self.next_look.filter(|&look| world.next_at().is_none_or(|at| at > look)) {
+            let is_changed = |key: &Bytes| self.successes(world).any(|one| one.key == *key);
+            let is_served = self.unserved(world).is_empty() && self.registers.iter().all(is_changed);
+            self.next_look = (!is_served && look < self.began + WITHIN).then(|| look + LOOK_EVERY);
+        }
+    }
+
+    fn successes<'a>(&self, world: &'a World) -> impl Iterator<Item = &'a Operation> + use<'a> {
+        world.history()[self.earlier..].iter().filter(|one| one.class() == Class::Ok)
+    }
+
+    /// Returns each node that has not served a write (`true`) or a read (`false`).
+    fn unserved(&self, world: &World) -> SortedSet<(usize, bool)> {
+        let mut unserved: SortedSet<_> =
+            self.nodes.iter().flat_map(|&node| [(node, false), (node, true)]).collect();
+        for operation in self.successes(world).filter(|one| !one.is_strong || has_only_strong_keys(world)) {
+            unserved.remove(&(operation.node as usize - 1, operation.is_write()));
+        }
+        unserved
+    }
+
+    fn conclude(&self, simulation: &Simulation) -> Check {
+        let (Simulation { world, judge }, mut findings) = (simulation, Findings::default());
+        let (attempts, now) = (&world.history()[self.earlier..], world.now());
+        for (node, is_write) in self.unserved(world) {
+            let what = if is_write { "write" } else { "read" };
+            let has_failed = |one: &&Operation| {
+                (one.node as usize, one.is_write(), one.is_strong)
+                    == (node + 1, is_write, has_only_strong_keys(world))
+            };
+            let last = last_result(attempts.iter().filter(has_failed));
+            let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
+            findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(now));
+        }
+        find_stuck(attempts, &self.registers, now, &mut findings);
+        if self.had_kept_votes && !world.has_casualties() {
+            let broken =
+                judge.consensus_checks().chain(old_values(simulation, &self.registers, self.earlier));
+            for Finding { text, key, .. } in broken.flat_map(|check| check.findings) {
+                findings.add(|| Finding { key, ..Finding::new(WRONG_REGISTER, text).at(now) });
             }
         }
-        if unserved.is_empty() && changed.len() >= registers.len() {
-            break;
-        }
+        let violations = judge.violations()[self.known..].iter();
+        violations.filter(|it| casualty::counts(it, world)).for_each(|it| findings.add(|| it.clone()));
+        findings.conclude(
+            NAME,
+            format!("{} nodes each served a read and a write after recovery", self.nodes.len()),
+        )
     }
-    let mut findings = Findings::default();
-    for (node, is_write) in unserved {
-        let what = if is_write { "write" } else { "read" };
-        let has_failed = |one: &&Operation| {
-            (one.node as usize, one.is_write(), one.is_strong) == (node + 1, is_write, has_only_strong_keys)
-        };
-        let last = last_result(simulation.world.history()[earlier..].iter().filter(has_failed));
-        let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
-        findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
-    }
-    find_stuck(&simulation.world.history()[earlier..], &registers, began, &mut findings);
-    if had_kept_votes && !simulation.world.has_casualties() {
-        let broken = simulation.judge.consensus_checks().chain(old_values(simulation, &registers, earlier));
-        for Finding { text, key, .. } in broken.flat_map(|check| check.findings) {
-            findings.add(|| Finding { key, ..Finding::new(WRONG_REGISTER, text).at(began) });
-        }
-    }
-    let violations = simulation.judge.violations()[known..].iter();
-    violations
-        .filter(|it| casualty::counts(it, &simulation.world))
-        .for_each(|it| findings.add(|| it.clone()));
-    findings
-        .conclude("service", format!("{} nodes each served a read and a write after recovery", nodes.len()))
+}
+
+fn has_only_strong_keys(world: &World) -> bool {
+    world.scenario().nodes[0].strong.cover(b"k")
 }
 
 /// Reports the `registers` on which all of the `attempts` have failed.
-fn find_stuck(attempts: &[Operation], registers: &SortedSet<Bytes>, began: Instant, findings: &mut Findings) {
+fn find_stuck(attempts: &[Operation], registers: &SortedSet<Bytes>, now: Instant, findings: &mut Findings) {
     for key in registers.iter() {
         let own = attempts.iter().filter(|attempt| attempt.key == *key);
         if own.clone().next().is_some() && own.clone().all(|attempt| attempt.class() != Class::Ok) {
             let text =
                 format!("no change to {key:?} succeeded within {WITHIN} of recovery{}", last_result(own));
-            findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
+            findings.add(|| Finding::new("register-stuck", text).key(key).at(now));
         }
     }
 }

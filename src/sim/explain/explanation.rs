@@ -21,6 +21,7 @@ use crate::base::bytes::Bytes;
 use crate::base::sorted::{OrderBy, SortedMap, SortedSet};
 use crate::node::fact::Fact;
 use crate::sim::drive::run::Ended;
+use crate::sim::drive::sequel::Sequel;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::newest_replicas;
 use crate::sim::report::failure::{self, Suggestion, Summary};
@@ -79,7 +80,7 @@ impl<'a> Explanation<'a> {
             Some(Outage { after, commands, recorder }) => (recorder, Some((after, commands))),
             None => {
                 let healed = ended.failed_in_copy().then_some("calm");
-                let command = healed.or(ended.failed_in_epilogue().then_some("epilogue"));
+                let command = healed.or(ended.failed_sequel().map(Sequel::name));
                 let copy = command.map(|command| (ended.world.events(), [command.into()].into()));
                 (trial.record(key.clone(), None).1, copy)
             }

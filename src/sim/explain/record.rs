@@ -26,6 +26,7 @@ use crate::node::wire;
 use crate::sim::explain::files;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
+use crate::sim::scenario::edition::Edition;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Moment};
@@ -442,6 +443,7 @@ impl Recorder {
                 let kind = if arrives { Kind::Frame } else { Kind::Lost };
                 Some(Row { kind, mistakes, ..self.frame(world, (from + 1, to + 1), frame, (number, at)) })
             }
+            Event::Closed { .. } | Event::Garbled { .. } => closing(world, event, (number, at)),
             Event::Request { client, .. } => {
                 let operation = last_of(world, *client)?;
                 Some(Row {
@@ -538,6 +540,23 @@ impl Recorder {
         };
         key.map(|key| key.escape_ascii().to_string())
     }
+}
+
+/// Returns the row for an event that closes a connection, unless the node will not notice it.
+fn closing(world: &World, event: &Event, (number, at): (u64, Instant)) -> Option<Row> {
+    let (from, to, what) = match *event {
+        Event::Closed { from, to } if !world.hosts()[from as usize].is_up() => {
+            (from, to, "the connection closes")
+        }
+        Event::Garbled { from, to, .. } if world.scenario().edition >= Edition::Second => {
+            (from, to, "a corrupt frame closes the connection")
+        }
+        _ => return None,
+    };
+    let arrives =
+        world.hosts()[to as usize].is_up() && !world.network().would_stop(from as usize, to as usize, at);
+    let (from, to) = (Some(Lane::Node(from + 1)), Some(Lane::Node(to + 1)));
+    arrives.then(|| Row { from, to, concerns_key: false, ..Row::new(number, at, Kind::Frame, what.into()) })
 }
 
 /// Returns the row for an event within one host.

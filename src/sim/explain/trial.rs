@@ -9,7 +9,6 @@ use super::words;
 use crate::base::bytes::Bytes;
 use crate::base::sorted::SortedSet;
 use crate::node::wire;
-use crate::sim::drive::epilogue::Epilogue;
 use crate::sim::drive::heal;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::drive::simulation::Simulation;
@@ -108,7 +107,7 @@ impl Trial {
     }
 
     /// Reruns the simulation with at most one event changed and records the result. If the failure occurs in a healed
-    /// copy or an epilogue, the copy's events are recorded after those of the run.
+    /// copy or a sequel, the copy's events are recorded after those of the run.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {
@@ -121,8 +120,8 @@ impl Trial {
         let last = || Simulation { world: ended.world.clone(), judge: ended.judge.clone() };
         if ended.failed_in_copy() {
             heal::retell(&last(), &mut |world| recorder.note(world));
-        } else if ended.failed_in_epilogue() {
-            last().with_copy(|copy| Epilogue::begin(copy).finish(copy, &mut |world| recorder.note(world)));
+        } else if let Some(sequel) = ended.failed_sequel() {
+            last().with_copy(|copy| sequel.retell(copy, &mut |world| recorder.note(world)));
         } else {
             recorder.note(&ended.world);
         }

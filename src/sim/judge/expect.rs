@@ -260,7 +260,8 @@ pub fn is_served(result: &End) -> bool {
 fn throughput(least: Ppm, history: &[Operation], stop: Instant) -> Check {
     let mut findings = Findings::default();
     let Some(slowest) = stats::slowest_second(history, stop).filter(|slowest| slowest.usual > 0) else {
-        let text = "no operation succeeded in most of the full seconds, so there is no usual throughput";
+        let text =
+            "there is no usual throughput: operations must succeed in most of two or more full seconds";
         findings.add(|| Finding::new(NOT_MEASURED, text.into()));
         return findings.conclude("throughput", String::new());
     };

@@ -185,7 +185,7 @@ impl Protocol {
             Observation::Reached { host, fact: Fact::HintDelivered, .. } => {
                 return self.replies.delivered_hint(host);
             }
-            Observation::ProposalArrived { host, ref key, ballot } => {
+            Observation::ProposalArrived { host, ref key, ballot } if !replies::refuses(world) => {
                 return self.replies.note_proposal(host, key, ballot);
             }
             // No frame carries the proposal if the node's own vote is the only one missing.

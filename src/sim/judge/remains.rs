@@ -17,6 +17,7 @@ use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace, promises};
 use crate::quorum::register::Promise;
 use crate::ring::layout::Layout;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::disk::durable::Durable;
 use crate::sim::world::host::Host;
@@ -48,6 +49,12 @@ pub fn owner(host: &Host) -> Option<NodeId> {
 /// Returns the layouts and the vote that would remain on the host's disk if the power failed now.
 pub fn notes(host: &Host) -> Option<Notes> {
     Notes::read(&mut host.without_power(host.disk.clone())).ok()
+}
+
+/// Returns whether a fault has changed data on the host's disk that its node has not repaired yet.
+pub fn is_damaged(host: &Host) -> bool {
+    let has_suspects = || host.node.as_ref().is_none_or(|node| node.damaged_tables() > 0);
+    host.harmed && (host.disk.is_damaged() || host.disk.is_mixed || has_suspects())
 }
 
 /// Returns whether a power failure now would leave a cleanly closed store on the host's disk. If so, the node has

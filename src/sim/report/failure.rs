@@ -28,6 +28,8 @@ const FAULTS_SHOWN: usize = 3;
 const KEPT: usize = 2;
 /// The maximum number of lines for commands in a short report.
 const COMMAND_LINES: usize = 9;
+/// The number of columns after which a key is cut off.
+const KEY_WIDTH: usize = 64;
 /// The manual page that lists each check and the promise it verifies.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
@@ -62,7 +64,10 @@ impl Summary {
             // A panic has no finding.
             let unknown = Finding::new("panic", String::new());
             let finding = main.map_or(&unknown, |(_, finding)| finding);
-            let key = finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii()));
+            let key = finding
+                .key
+                .as_deref()
+                .map(|key| wrap::cut(&format!("key {}", key.escape_ascii()), KEY_WIDTH));
             let place: Vec<String> =
                 key.into_iter().chain(nodes(&ended.world, finding)).chain([moment.told]).collect();
             (summary.place, summary.context) = (place.join(", "), context(&ended.world, finding));
@@ -174,9 +179,10 @@ impl Moment {
                 let at = seen.unwrap_or(ended.heals.judged);
                 (format!("{} {copy}", exact(at)), format!("'{events}; calm; {}ns'", at.0))
             }
-            Some(at) if ended.failed_in_epilogue() => {
-                (format!("{} in the epilogue", exact(at)), format!("'end; epilogue; {}ns'", at.0))
-            }
+            Some(at) if let Some(sequel) = ended.failed_sequel() => (
+                format!("{} in {}", exact(at), sequel.told()),
+                format!("'end; {}; {}ns'", sequel.name(), at.0),
+            ),
             Some(at) if at > end => {
                 let told = format!("{} in a copy that continued after {}", exact(at), story::exact(end));
                 (told, format!("'end; extend {}ns; end'", at.0))

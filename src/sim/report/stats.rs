@@ -5,7 +5,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::sorted::{OrderBy, SortedMap};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::sim::judge::check::staleness;
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::world::World;
@@ -68,8 +68,8 @@ impl SlowestSecond {
     }
 }
 
-/// Returns the full second in which the fewest successful operations started, or `None` if the history spans less than
-/// a second. The seconds that clients spend waiting count too, until they `stop`.
+/// Returns the full second in which the fewest successful operations started, or `None` if the history spans fewer than
+/// two. The seconds that clients spend waiting count too, until they `stop`.
 pub fn slowest_second(history: &[Operation], stop: Instant) -> Option<SlowestSecond> {
     const SECOND: u64 = 1_000_000_000;
     let first = history.iter().map(|operation| operation.start.0).min()?.div_ceil(SECOND);
@@ -82,7 +82,8 @@ pub fn slowest_second(history: &[Operation], stop: Instant) -> Option<SlowestSec
     }
     let mut sorted: Vec<u64> = counts.values().copied().collect();
     sorted.sort_unstable();
-    let (&second, &succeeded) = counts.iter().min_by_key(|(_, count)| **count)?;
+    let (&second, &succeeded) =
+        counts.iter().min_by_key(|(_, count)| **count).filter(|_| counts.len() > 1)?;
     Some(SlowestSecond { from: Instant(second * SECOND), succeeded, usual: sorted[sorted.len() / 2] })
 }
 
@@ -175,14 +176,21 @@ pub fn partition(world: &World) -> Option<(Instant, Instant)> {
 
 /// Returns the share of the clients' time between `from` and `to` that went to successful operations, in hundredths of
 /// a percent. An operation lasts until its client starts the next one. One that keeps a client waiting thus outweighs
-/// all the operations that the client would have started in the meantime.
+/// all the operations that the client would have started in the meantime. A wait that is ten times as long as the
+/// median, and at least 100 ms, is an outage from then on, even if the operation succeeds in the end.
 pub fn availability_by_time(world: &World, from: Instant, to: Instant) -> Option<u64> {
+    let succeeded = world.history().iter().filter(|operation| operation.class() == Class::Ok);
+    let waits = Percentiles::of(succeeded.map(|one| waited_until(world, one).since(one.start).0));
+    let usual = Duration(waits.map_or(0, |waits| waits.p50));
+    let patience = usual.saturating_mul(10).max(Duration::from_millis(100));
+    let within = |start: Instant, end: Instant| u128::from(end.min(to).since(start.max(from)).0);
     let (mut next, mut served, mut all) = (SortedMap::new(), 0, 0);
     for operation in world.history().iter().rev() {
         let next = next.insert(operation.client, operation.start);
         let until = next.unwrap_or_else(|| waited_until(world, operation));
-        let time = u128::from(until.0.min(to.0).saturating_sub(operation.start.0.max(from.0)));
-        served += if operation.class() == Class::Ok { time } else { 0 };
+        let time = within(operation.start, until);
+        let stalled = within(operation.start + patience, waited_until(world, operation));
+        served += if operation.class() == Class::Ok { time.saturating_sub(stalled) } else { 0 };
         all += time;
     }
     (served * 10_000).checked_div(all).map(|share| share as u64)

@@ -56,6 +56,7 @@ pub(super) fn between(
 pub(super) fn word(spanned: &Spanned<String>) -> Checked<Word> {
     let text = spanned.get_ref();
     Word::parse(text).or_else(|allowed| {
+        let allowed = format!("{allowed}; `r` and `w` set other levels");
         refuse(spanned.span(), format!("invalid value \"{text}\" for consistency"), allowed)
     })
 }

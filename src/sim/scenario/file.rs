@@ -94,6 +94,8 @@ pub(super) struct Cluster {
     pub addresses: Option<Addressing>,
     #[serde(default)]
     pub random_ids: bool,
+    #[serde(default)]
+    pub mixed_limits: bool,
     pub strong: Option<Spanned<Vec<String>>>,
     pub zones: Option<Spanned<Vec<String>>>,
     pub hosts: Option<Spanned<Vec<String>>>,

@@ -1,5 +1,4 @@
-//! The `[limits]` and `[storage]` tables, which set limits by name. All nodes in a simulated cluster share the same
-//! limits, whereas each real node can have its own.
+//! The `[limits]` and `[storage]` tables, which set limits by name.
 
 use std::collections::BTreeMap;
 use std::format;

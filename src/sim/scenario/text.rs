@@ -84,7 +84,7 @@ impl<T: Text> JsonSchema for As<T> {
 
 impl Text for Duration {
     const ALLOWED: &str = SPANS;
-    const PATTERN: Option<&str> = Some("^[0-9]+(ns|us|ms|s|m|h|d)$");
+    const PATTERN: Option<&str> = Some(r"^[0-9]+(\.[0-9]+)?(ns|us|ms|s|m|h|d)$");
 
     fn parse(text: &str) -> Option<Duration> {
         Duration::parse(text)

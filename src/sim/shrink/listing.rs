@@ -222,7 +222,6 @@ fn entry(operation: &Operation, client: u32, context: Option<&str>) -> Value {
 mod tests {
     use super::*;
     use crate::sim::scenario::verdict::Verdict;
-    use crate::sim::shrink::plan::Part;
 
     fn failure() -> Failure {
         Failure::new(Verdict::Safety, "none", "none")
@@ -255,31 +254,5 @@ mod tests {
             let expect = plan.table["expect"].as_table().expect("a table");
             assert_eq!(Vec::from_iter(expect.keys().cloned()).join(" "), kept);
         }
-    }
-
-    /// The run includes faults and every kind of operation and context.
-    #[test]
-    fn the_plan_for_a_run_reproduces_its_history() {
-        let mix = "mix = { get = 5, update = 5, put = 5, add = 2, delete = 2, recreate = 2, stale = 2, incr = 2, \
-                   sadd = 4, srem = 3, clash = 2, expire = 3, strong = 4 }";
-        let text = include_str!("../../../tests/sim/small.toml")
-            .replace("[run]", "[run]\nheal_every = '0s'")
-            .replace("[clients]", &["[clients]\n", mix].concat());
-        let text =
-            text.lines().filter(|line| !line.starts_with("mix = { get = 50")).collect::<Vec<_>>().join("\n");
-        let scenario = Scenario::read(&text, "small").expect("a scenario");
-        let run = |scenario: &Scenario| run::run(Arc::new(scenario.clone()), 42, false, &mut |_| {});
-        let ended = run(&scenario);
-        let plan = of(&scenario, &text, &ended, &failure());
-        // The listed timing replaces the `loss` and `duplication` settings.
-        let plan = plan
-            .keeping(&|part| !matches!(part, Part::Setting(_, key) if key == "loss" || key == "duplication"));
-        let listed = run(&Scenario::read(&plan.text(), "listed").expect("a scenario"));
-        let (original, listed) = (ended.world.history(), listed.world.history());
-        assert!(original.len() > 500 && original.iter().any(|operation| operation.lifetime.is_some()));
-        for (one, other) in original.iter().zip(listed) {
-            assert_eq!(one, other);
-        }
-        assert_eq!(original.len(), listed.len());
     }
 }

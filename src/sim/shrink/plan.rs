@@ -270,17 +270,26 @@ fn section(title: &str, table: &Table) -> String {
             let lines: String = entries.iter().map(|one| format!("    {},\n", inline(one))).collect();
             if lines.is_empty() { format!("{key} = []\n") } else { format!("{key} = [\n{lines}]\n") }
         }
-        value => format!("{key} = {}\n", inline(value)),
+        value => format!("{} = {}\n", name(key), inline(value)),
     });
     format!("\n{title}\n{}", lines.collect::<String>())
+}
+
+/// Formats a key, which needs quotes if it is a client's key such as `user:1`.
+fn name(key: &str) -> String {
+    let is_bare =
+        !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    if is_bare { key.into() } else { Value::from(key).to_string() }
 }
 
 /// Formats a value on a single line.
 fn inline(value: &Value) -> String {
     match value {
         Value::Table(table) => {
-            let entries: Vec<String> =
-                sorted(table).into_iter().map(|(key, value)| format!("{key} = {}", inline(value))).collect();
+            let entries: Vec<String> = sorted(table)
+                .into_iter()
+                .map(|(key, value)| format!("{} = {}", name(key), inline(value)))
+                .collect();
             format!("{{ {} }}", entries.join(", "))
         }
         value => value.to_string(),

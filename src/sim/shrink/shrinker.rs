@@ -145,7 +145,9 @@ impl<'a> Shrinker<'a> {
         self.deferred = EVENTS_TO_FIND - to_find;
         Ok(self.focus(&focus, SMALL + 1.., to_focus)?
             || self.adopt(2, 0, &whole)?.is_some()
-            || self.vary(listed, 0)?)
+            || self.vary(listed, 0)?
+            // A list does not record how long the operations of an open loop waited to start.
+            || generated.map_or(Ok(false), |plan| self.generate(plan))?)
     }
 
     /// Shrinks the plan until it is 1-minimal. Even if time runs out, a complete run of the best plan has failed.

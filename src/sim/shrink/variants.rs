@@ -174,7 +174,8 @@ mod tests {
 
     /// Returns the variants of a fault-free run, as if that run had ended with the given verdict.
     fn variants(verdict: Verdict) -> Vec<Plan> {
-        let text = "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 4\nkeys = 50\n";
+        let text =
+            "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 2\nkeys = 50\nrate = 100\n";
         let scenario = Scenario::read(text, "calm").expect("a scenario");
         let ended = run::run(Arc::new(scenario.clone()), 1, false, &mut |_| {});
         let failure = Failure::new(verdict, "any", "any");

@@ -130,9 +130,11 @@ pub struct Client {
     due: Instant,
     /// In an open loop, the time at which the latest action was due.
     arrival: Instant,
-    /// For sessions: the context of everything the client has seen for each key. For listed operations without
-    /// sessions: the context from the last response for each key. Clones of a world share this map (copy-on-write).
+    /// For sessions: the context of everything the client has seen for each key. Clones of a world share this map
+    /// and the next two (copy-on-write).
     seen: Arc<SortedMap<Bytes, Bytes>>,
+    /// For listed operations: the context from the last response for each key.
+    told: Arc<SortedMap<Bytes, Bytes>>,
     next: Option<Next>,
     /// The context of the client's last write to each key, used for writes with stale contexts.
     written: Arc<SortedMap<Bytes, Bytes>>,
@@ -167,6 +169,7 @@ impl Client {
             due: plan.start,
             arrival: plan.start,
             seen: Arc::default(),
+            told: Arc::default(),
             next: None,
             written: Arc::default(),
             members: SortedMap::new(),
@@ -216,7 +219,7 @@ impl Client {
         assert!(self.open.is_none(), "a client can have only one open operation");
         let Next { kind, key, value, context, then, again, expires } =
             self.next.take().unwrap_or_else(|| match plan.script.get(self.place, self.turns) {
-                Some(listed) => self.follow(plan, listed),
+                Some(listed) => self.follow(listed),
                 None => self.draw(plan),
             });
         let value = value.or_else(|| self.value(plan, kind, &key));
@@ -304,8 +307,9 @@ impl Client {
     ) {
         if plan.sessions {
             self.remember(cluster, key, context);
-        } else if plan.script.is_listed() {
-            Arc::make_mut(&mut self.seen).insert(key.clone(), context.clone());
+        }
+        if plan.script.is_listed() {
+            Arc::make_mut(&mut self.told).insert(key.clone(), context.clone());
         }
         let Some((&kind, then)) = then.split_first() else { return };
         let value = if kind == Kind::Srem { self.members.get(key).cloned() } else { None };
@@ -364,15 +368,15 @@ impl Client {
     }
 
     /// Switches the client to the listed operation's node and returns the operation.
-    fn follow(&mut self, plan: &ClientPlan, listed: &Listed) -> Next {
+    fn follow(&mut self, listed: &Listed) -> Next {
         self.turns += 1;
         self.home = Some(listed.node);
         let Listed { kind, key, value, expires, .. } = listed.clone();
         let context = match listed.context {
-            _ if kind == Kind::Get => self.seen.get(&key).filter(|_| plan.sessions).cloned(),
+            _ if kind == Kind::Get => self.seen.get(&key).cloned(),
             Carried::Nothing => None,
             Carried::Empty => Some(Bytes::default()),
-            Carried::Response => Some(self.seen.get(&key).cloned().unwrap_or_default()),
+            Carried::Response => Some(self.told.get(&key).cloned().unwrap_or_default()),
             Carried::Write => Some(self.written.get(&key).cloned().unwrap_or_default()),
         };
         Next { kind, key, value, context, then: &[], again: None, expires }

@@ -311,9 +311,10 @@ impl Engine {
         if self.settled {
             return None;
         }
+        self.flawed.retain(|&table| self.levels.find(table).is_some());
         let damaged = self.damaged.iter().map(|(number, _)| *number).collect();
         let choice = pick::pick(&self.levels, &self.config, &damaged)
-            .or_else(|| pick::in_place(&self.levels, self.flawed?, &damaged))
+            .or_else(|| self.flawed.iter().find_map(|&table| pick::in_place(&self.levels, table, &damaged)))
             .or_else(|| pick::sink(&self.levels, &self.config, self.sinks_until()?, &damaged));
         self.settled = choice.is_none();
         self.headroom.has_failed_job &= !self.settled;
@@ -357,7 +358,8 @@ impl Engine {
             self.scrubbed = scrub.table.number;
             if let Ok(output) = result {
                 if output.needs_rewrite {
-                    (self.flawed, self.settled) = (Some(scrub.table.number), false);
+                    self.flawed.insert(scrub.table.number);
+                    self.settled = false;
                 }
                 self.note_damage(output.damaged, disk);
             }
@@ -400,13 +402,9 @@ impl Engine {
         let compaction = self.compaction.as_mut().expect("the caller checked this");
         let inputs: Vec<u64> = compaction.inputs.iter().map(|table| table.number).collect();
         let (numbers, into) = (compaction.numbers.clone(), compaction.into);
-        let is_suspect = |&table: &u64| self.damaged.iter().any(|(damaged, _)| *damaged == table);
         let done = match result {
-            // The damaged blocks are readable again and may contain data that no other replica has, so discard the
-            // repair's output.
-            Ok(_) if compaction.purpose == Purpose::Repair && !inputs.iter().any(is_suspect) => {
-                JobFate::Needless
-            }
+            // The readable block may contain data that no other replica has, and the Merkle trees count it again.
+            Ok(_) if compaction.purpose == Purpose::Withdrawn => JobFate::Needless,
             Ok(output) => {
                 compaction.work = Work::Written;
                 if compaction.purpose != Purpose::Compaction {
@@ -505,6 +503,6 @@ enum JobFate {
     Full,
     /// One of the job's input tables is damaged.
     Damaged,
-    /// The repair was unnecessary, because the damaged blocks became readable again while it was running.
+    /// The repair would drop a block that became readable again while it was running.
     Needless,
 }

@@ -115,12 +115,27 @@ impl Engine {
         // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
         // recomputed.
         self.suspects = None;
+        if let Some(job) = self.compaction.as_mut().filter(|job| job.purpose == Purpose::Repair)
+            && job.inputs.iter().any(|input| whole.iter().any(|&(table, _)| table == input.number))
+        {
+            job.purpose = Purpose::Withdrawn;
+        }
         for place in &whole {
             self.damaged.remove(place);
             self.unrecorded.retain(|other| other != place);
             self.settled = false;
         }
         whole.len()
+    }
+
+    /// Returns whether a repair may drop an entry for `key`. The cache may still hold a copy of its damaged block.
+    pub fn is_at_risk(&mut self, key: &[u8], disk: &mut dyn Disk) -> bool {
+        self.suspects(disk).iter().any(|suspect| suspect.contains(key) && suspect.may_have_had(key))
+    }
+
+    /// Returns whether a repair is about to replace a table. Until then, reads may still find the data that it drops.
+    pub fn is_repairing(&self) -> bool {
+        self.compaction.as_ref().is_some_and(|job| job.purpose == Purpose::Repair)
     }
 
     /// Returns whether any of the damage may be transient. Damage is permanent only if the disk returns the block and

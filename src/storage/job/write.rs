@@ -157,11 +157,9 @@ impl WriteJob {
         match &self.phase {
             Phase::Begin | Phase::Merge => {
                 if self.merge_slice(disk, u64::from(budget))? {
-                    self.phase = if self.made.is_empty() {
-                        Phase::Done(Ok(self.output()))
-                    } else {
-                        Phase::SyncTable(0)
-                    };
+                    // Even without a table, the edit of a flush names a new log, which must be in the directory.
+                    self.phase =
+                        if self.made.is_empty() { Phase::SyncDirectory } else { Phase::SyncTable(0) };
                 }
                 Ok(Progress::More)
             }

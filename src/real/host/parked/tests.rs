@@ -84,7 +84,7 @@ fn a_request_overtakes_only_those_for_other_keys() {
 #[test]
 fn a_ping_or_a_close_follows_all_frames_from_its_peer() {
     let mut rig = Rig::new();
-    let closed = Input::PeerClosed { node: NodeId(2) };
+    let closed = Input::PeerClosed { node: NodeId(2), is_gone: true };
     for input in [fetch(1, "a"), fetch(2, "b"), frame(2, Message::Ping(OpId(3))), closed] {
         assert!(!rig.passes(input));
     }

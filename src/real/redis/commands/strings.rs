@@ -223,6 +223,10 @@ fn modify(
             let held = node.read(&key).await?;
             let (context, expiry) =
                 (Some(held.context.clone()), attempts.next_expiry(expiry, &held, Instant::now()));
+            // If the value expired before the write arrived, the new one would have no expiry time to keep.
+            let until = held.until.filter(|_| expiry == Expiry::Keep);
+            let hurried = until.map(|until| node.within(lifetime::rest(until).max(1) as u64));
+            let node = hurried.as_ref().unwrap_or(node);
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
             if node.write_if(&key, Command::Put { value, context, expiry }).await?.is_some() {

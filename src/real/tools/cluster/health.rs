@@ -57,7 +57,7 @@ pub fn doubts(members: &[Value]) -> String {
 pub fn hung_disk(reply: &Value) -> String {
     let warning = reply["sync_wait_seconds"].as_u64().filter(|&seconds| seconds >= 5).map(|seconds| {
         format!(
-            "WARNING: this node's disk has completed no sync for {}: check or replace it\n",
+            "WARNING: this node has been waiting for its disk for {}: check or replace it\n",
             span(seconds)
         )
     });

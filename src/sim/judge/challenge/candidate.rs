@@ -22,6 +22,7 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::rehearsal::understudy::{Cut, Understudy};
+use crate::sim::judge::remains;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 
@@ -87,7 +88,11 @@ impl<'a> Candidate<'a> {
     pub fn new(world: &'a World, host: usize, mut draws: Stream) -> Result<Candidate<'a>, Cut> {
         let original = &world.hosts()[host];
         let node = original.node.as_ref().ok_or(Cut::Excused)?;
-        given(!original.harmed && world.scenario().disk.bytes.is_none() && node.damaged_tables() == 0)?;
+        given(
+            !remains::is_damaged(original)
+                && world.scenario().disk.bytes.is_none()
+                && node.damaged_tables() == 0,
+        )?;
         given(node.is_member() && !node.hands_over() && !node.is_rebuilding())?;
         let (me, placement) = (node.id(), node.placement().ok_or(Cut::Excused)?.clone());
         let others: Vec<NodeId> = placement.layout().nodes().filter(|&other| other != me).collect();

@@ -54,7 +54,9 @@ fn stale_copy(it: &mut Candidate) -> Result<(), Cut> {
             (Update::Add(VALUE.into()), Level::One, "an edit of an expired key")
         }
         _ => {
-            it.other_replicas(&key).into_iter().try_for_each(|node| it.give(Input::PeerClosed { node }))?;
+            it.other_replicas(&key)
+                .into_iter()
+                .try_for_each(|node| it.give(Input::PeerClosed { node, is_gone: true }))?;
             given(it.node().is_usable(it.peer.node))?;
             (Update::TakeOut(VALUE.into()), Level::Quorum, "a removal after a brief silence")
         }

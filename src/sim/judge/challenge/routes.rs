@@ -73,7 +73,7 @@ fn coordinator_times_out(it: &mut Candidate) -> Result<(), Cut> {
 fn listing_after_a_silence(it: &mut Candidate) -> Result<(), Cut> {
     let mut others = it.placement.replicas(Slot(0)).to_vec();
     others.retain(|&node| node != it.me);
-    others.iter().try_for_each(|&node| it.give(Input::PeerClosed { node }))?;
+    others.iter().try_for_each(|&node| it.give(Input::PeerClosed { node, is_gone: true }))?;
     given(others.iter().all(|&node| it.node().is_usable(node)))?;
     it.give(Input::List { tag: CLIENT, from: (Slot(0), Bytes::default()), max: 1 })?;
     let tries = !matches!(it.rejection(), Some(Rejection::Unavailable { .. }));

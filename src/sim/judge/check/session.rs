@@ -176,8 +176,11 @@ impl<'a> Order<'a> {
         for step in &self.steps {
             let own = done.entry((step.session, step.key)).or_default();
             if let What::Read(seen) = &step.what {
-                let required = if guarantee == Guarantee::ReadYourWrites { &own.written } else { &own.read };
-                self.require(step, seen, required, || "from its own session".into(), findings);
+                let (required, why) = match guarantee {
+                    Guarantee::ReadYourWrites => (&own.written, "from its own session"),
+                    _ => (&own.read, "that its session had already read"),
+                };
+                self.require(step, seen, required, || why.into(), findings);
             }
             own.take(step);
         }

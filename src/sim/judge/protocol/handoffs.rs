@@ -13,6 +13,7 @@ use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::protocol::subject::Subject;
 use crate::sim::judge::protocol::transcript::RoundTrip;
+use crate::sim::judge::protocol::writes;
 
 /// Checks the recipients of the hint for `target`.
 pub fn sent(key: &Bytes, round: &RoundTrip, target: NodeId, node: &Subject) -> Option<Finding> {
@@ -24,7 +25,7 @@ pub fn sent(key: &Bytes, round: &RoundTrip, target: NodeId, node: &Subject) -> O
         None => format!("handed a hint for {key:?} neither to {target} nor to a majority of the replicas"),
     };
     // The layouts may have changed later in this step, or while a write by a spare actor was waiting for the disk.
-    let may_have_waited = round.written.as_ref()?.clock().entries().iter().any(|dot| dot.actor.is_spare());
+    let may_have_waited = writes::may_have_waited(round.written.as_ref()?, node);
     (!may_have_waited && !has_adopted(node)).then(|| node.finding("hint-misdirected", Some(key), &deed))
 }
 

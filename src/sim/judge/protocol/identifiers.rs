@@ -7,11 +7,13 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::SortedMap;
 use crate::causal::ballot::RegisterBallot;
+use crate::disk::FileName;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::quorum::register::RegisterAsk;
 use crate::repair::exchange::Exchange;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::observation::Observation;
 
@@ -24,8 +26,9 @@ pub struct Identifiers {
     ballots: SortedMap<(RegisterBallot, Bytes), u32>,
     /// The tag and the recipient of each host's latest request for a sweep's comparison.
     tags: SortedMap<usize, (OpId, NodeId)>,
-    /// The last boot in which the node on each host has switched to new actors.
-    renewed: SortedMap<usize, u32>,
+    /// The last boot in which the node on each host has switched to new actors, and the table that it has begun to
+    /// rewrite since. Each further table may hold writes of the new actors.
+    renewed: SortedMap<usize, (u32, Option<FileName>)>,
 }
 
 impl Identifiers {
@@ -49,12 +52,15 @@ impl Identifiers {
                 (from, format!("gave the same tag to its comparisons with {other} and {to}"))
             }
             Observation::Reached { host, fact: Fact::ActorRenewed | Fact::GenerationRaised, .. } => {
-                self.renewed.insert(host, boot(host));
+                self.renewed.insert(host, (boot(host), None));
                 return None;
             }
-            Observation::Reached { host, fact: Fact::RewriteStarted, .. }
-                if self.renewed.get(&host) != Some(&boot(host)) =>
-            {
+            Observation::Reached { host, fact: Fact::RewriteStarted, .. } => {
+                let table = world.hosts()[host].node.as_ref()?.node().look().table_under_repair()?;
+                let before = self.renewed.insert(host, (boot(host), Some(table)));
+                if before.is_some_and(|(at, first)| at == boot(host) && first.is_none_or(|it| it == table)) {
+                    return None;
+                }
                 (host, "gave up parts of a table but kept the actors whose writes may have been there".into())
             }
             _ => return None,

@@ -21,8 +21,10 @@ use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
-use crate::sim::judge::remains;
+use crate::sim::judge::remains::{self, Remains};
+use crate::sim::world::World;
 use crate::sim::world::host::{Host, host_of};
+use crate::sim::world::observation::Observation;
 
 /// The number of operations that the judge remembers for each node. Replies to older ones go unchecked.
 const REQUESTS_MAX: usize = 128;
@@ -30,7 +32,8 @@ const REQUESTS_MAX: usize = 128;
 #[derive(Clone, Debug, Hash)]
 pub struct Replies {
     hosts: Vec<Asker>,
-    /// For each host and register, the highest ballot of any proposal that the host has sent or received.
+    /// For each host and register, the highest ballot of any proposal that the host has sent, or has received and
+    /// not refused.
     proposals: SortedMap<(usize, Bytes), RegisterBallot>,
 }
 
@@ -118,7 +121,7 @@ impl Replies {
         let ballot = state.ballot().filter(|ballot| host_of(ballot.node) != Some(node.host))?;
         let was_proposed = self.proposals.get(&(node.host, key.clone())) >= Some(&ballot);
         let deed =
-            || format!("claimed to have voted for the state of {key:?}, but has never received its proposal");
+            || format!("claimed to have voted for the state of {key:?}, but has never accepted its proposal");
         (!was_proposed).then(|| node.finding("copy-counted-as-vote", Some(key), &deed()))
     }
 
@@ -128,6 +131,9 @@ impl Replies {
         match message {
             Message::Stored { op, ack: Some(Ack::OnDisk | Ack::OnNewDisk), .. } => {
                 acknowledged(request(op)?, sender)
+            }
+            Message::Stored { op, ack: Some(Ack::InMemory), beside: Some(beside) } => {
+                released(&request(op)?.key, beside, sender)
             }
             Message::Hinted { op, durable: true, .. } if !self.hosts[sender.host].has_shown_hint => {
                 let finding = hinted(&request(op)?.key, sender);
@@ -139,6 +145,9 @@ impl Replies {
             }
             Message::Fetched { op, held: Held::Hints(hints) } if hints.is_empty() => {
                 denied_hints(&request(op)?.key, sender)
+            }
+            Message::Fetched { op, held: Held::Hints(shown) } if !sender.is_synced() => {
+                showed_hints(&request(op)?.key, shown, sender)
             }
             Message::Fetched { op, held: Held::Siblings(shown) } if !sender.is_synced() => {
                 showed(&request(op)?.key, shown, sender)
@@ -162,6 +171,14 @@ impl Replies {
             _ => None,
         }
     }
+}
+
+/// Returns whether a node refuses a request for a register in the current step. A refusal casts no vote.
+pub fn refuses(world: &World) -> bool {
+    world.observations().iter().any(|seen| {
+        matches!(seen, Observation::Sent { message: Message::Registered { answer, .. }, .. }
+            if matches!(**answer, RegisterAnswer::Refused(_) | RegisterAnswer::Unable))
+    })
 }
 
 /// Returns the dots of the data in `siblings`.
@@ -198,6 +215,19 @@ fn showed(key: &Bytes, shown: &Siblings, node: &Subject) -> Option<Finding> {
     Some(node.finding("shown-too-early", Some(key), &deed))
 }
 
+fn showed_hints(key: &Bytes, shown: &Siblings, node: &Subject) -> Option<Finding> {
+    // A reply that has waited for a sync may also recall a hint that has been delivered and then stored again.
+    let targets = node.node.hint_targets(key);
+    let is_immediate = node.stable.durable[node.host] == node.node.durable() && !targets.is_empty();
+    let dot =
+        dots(shown).find(|&dot| is_immediate && !node.stable.has_hint(node.host, &targets, key, dot))?;
+    let holds = |mut store: Remains| store.load_hints(key, &targets).clock().covers(dot);
+    let deed =
+        || format!("answered a read of {key:?} with a hint for {dot}, but the hint is not on its disk");
+    (holds(node.after_kill()?) && !holds(node.after_power_loss()?))
+        .then(|| node.finding("shown-too-early", Some(key), &deed()))
+}
+
 fn promised(key: &Bytes, ballot: RegisterBallot, node: &Subject) -> Option<Finding> {
     let is_kept = node.stable.promised(node.host, key) >= Some(ballot)
         || !node.owns(key)
@@ -210,8 +240,9 @@ fn promised(key: &Bytes, ballot: RegisterBallot, node: &Subject) -> Option<Findi
 fn released(key: &Bytes, siblings: &Siblings, node: &Subject) -> Option<Finding> {
     let is_own_spare =
         |dot: &Dot| dot.actor.is_spare() && !dot.actor.is_guest() && dot.actor.node == node.node.id();
-    let mut unlogged =
-        dots(siblings).filter(is_own_spare).filter(|&dot| !is_logged(key, |it| it.covers(dot), node));
+    // A removal from a set leaves its dot only in the clock.
+    let written = siblings.clock().entries().iter().copied();
+    let mut unlogged = written.filter(is_own_spare).filter(|&dot| !is_logged(key, |it| it.covers(dot), node));
     // A node that has lost or removed the write may pass on another replica's copy.
     let dot = unlogged.next().filter(|_| node.has_lost_nothing() && node.owns(key))?;
     node.after_power_loss()?.load(key).filter(|held| !held.clock().covers(dot))?;

@@ -36,7 +36,8 @@ impl<'a> Subject<'a> {
         stable: &'a StableStorage,
     ) -> Option<Subject<'a>> {
         let machine = &world.hosts()[host];
-        let node = machine.node.as_ref().filter(|_| !machine.harmed && !ghost.has_second_cluster())?;
+        let node =
+            machine.node.as_ref().filter(|_| !remains::is_damaged(machine) && !ghost.has_second_cluster())?;
         Some(Subject { world, ghost, stable, host, node })
     }
 

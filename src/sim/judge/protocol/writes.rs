@@ -35,7 +35,7 @@ pub fn sent(it: &Transcript, node: &Subject) -> Option<Finding> {
         if needs_hints { reads::asks_keepers(it, first, node) } else { keeps_stamp(it, written, node) };
     finding.or_else(|| replaces_all(it, written, node)).or_else(|| {
         let late = it.queries().next().and_then(|_| is_timely(it, node));
-        late.or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited(written))
+        late.or_else(|| has_caught_up(it, written, node)).filter(|_| !may_have_waited(written, node))
     })
 }
 
@@ -49,9 +49,9 @@ pub fn heard(it: &Transcript, step: &[Observation], node: &Subject) -> Option<Fi
     (node.has_reported(Fact::WrittenAgain) && step.iter().any(has_timed_out)).then(|| is_timely(it, node))?
 }
 
-/// A write by a spare actor may have waited for the disk, and the node's view may have changed in the meantime.
-fn may_have_waited(written: &Siblings) -> bool {
-    written.clock().entries().iter().any(|dot| dot.actor.is_spare())
+/// A write by the node's spare actor may have waited for the disk, and the node's view may have changed since.
+pub fn may_have_waited(written: &Siblings, node: &Subject) -> bool {
+    written.clock().entries().iter().any(|dot| dot.actor.is_spare() && dot.actor.node == node.node.id())
 }
 
 /// Checks that a delete with a context has no fresh stamp, which would hide a concurrent write from Redis clients.

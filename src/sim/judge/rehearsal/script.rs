@@ -59,8 +59,8 @@ pub struct Rehearsal {
 impl Rehearsal {
     /// Returns `None` unless the node on `host` is a member with a peer and with an intact, unlimited disk.
     pub fn new(world: &World, host: usize, mut draws: Stream) -> Option<Rehearsal> {
-        let original =
-            Some(&world.hosts()[host]).filter(|it| !it.harmed && world.scenario().disk.bytes.is_none())?;
+        let original = Some(&world.hosts()[host])
+            .filter(|it| !remains::is_damaged(it) && world.scenario().disk.bytes.is_none())?;
         let node = original
             .node
             .as_ref()

@@ -188,6 +188,21 @@ pub fn draw_limits(draft: &mut Draft) {
             });
         }
     }
+    draft.set("cluster", "mixed_limits", |draws| (is_limited && percent(draws, 30)).then_some(true.into()));
+    draw_high_limits(draft);
+}
+
+/// For a fifth of all seeds, raises some of the other limits above their defaults, as a large real node does.
+fn draw_high_limits(draft: &mut Draft) {
+    // High values of these limits only make a world take longer than its deadlines allow.
+    const SLOWING: [&str; 3] = ["cleanup_pause_micros", "read_errors_millis", "reserve_bytes"];
+    let is_raised = percent(&mut draft.stream("limits", "high", 0), 20);
+    for limit in limits::all().filter(|it| is_raised && !SLOWING.contains(&it.name)) {
+        let mut draws = draft.stream("high-limits", limit.name, 0);
+        if percent(&mut draws, 33) && draft.get("storage", limit.name).is_none() {
+            draft.set("limits", limit.name, |_| Some(number(log(&mut draws, limit.default, limit.max))));
+        }
+    }
 }
 
 /// Draws the order of the nodes' IDs and the way in which they get their addresses.

@@ -108,7 +108,7 @@ impl World {
     pub(super) fn closed(&mut self, from: usize, to: usize) {
         // If the node has restarted in the meantime, its peers are not notified.
         if !self.network.is_cut(from, to, self.now) && !self.hosts[from].is_up() {
-            self.give(to, Input::PeerClosed { node: self.hosts[from].id() });
+            self.give(to, Input::PeerClosed { node: self.hosts[from].id(), is_gone: true });
         }
     }
 
@@ -122,7 +122,11 @@ impl World {
             self.unexplained(to, "corrupt-frame", what);
         }
         if self.scenario.edition >= Edition::Second {
-            self.give(to, Input::PeerClosed { node: self.hosts[from].id() });
+            // The reply to the receiver's probe crosses the same faulty link.
+            let reply = self.fate(Subject { from, to, kind: "closed" }, 0);
+            let is_gone = !self.hosts[from].is_up() || !matches!(reply, Fate::Arrives { garbled: None, .. });
+            self.give(to, Input::PeerClosed { node: self.hosts[from].id(), is_gone });
+            self.credit();
         }
     }
 

@@ -76,3 +76,21 @@ async fn a_rename_asks_the_replicas_themselves_first_but_stays_available_without
         ticket.answer(Answer::Outcome(Outcome::Rejected(late)));
     }
 }
+
+#[tokio::test]
+async fn a_rewrite_times_out_when_its_key_expires() {
+    use crate::base::time::{Duration, WallTime};
+    let (mut bench, life) = (Bench::new(), Duration::from_secs(20));
+    bench.session.feed(b"KV.DEFAULTS TIMEOUT 50000\r\nAPPEND k w\r\n", 0);
+    let mut next = async || loop {
+        match bench.asked().pop() {
+            Some(asked) => break asked,
+            None => tokio::task::yield_now().await,
+        }
+    };
+    let until = Some(WallTime(crate::real::host::clock::wall().0 + life.0));
+    let found = Found { value: "v".into(), stamp: Default::default(), dot: Default::default(), until };
+    next().await.1.answer(Answer::Outcome(shown([found].into())));
+    let (write, _) = next().await;
+    assert!(write.command.is_rewrite() && write.options.timeout.is_some_and(|it| it <= life), "{write:?}");
+}
