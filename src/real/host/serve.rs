@@ -169,7 +169,7 @@ impl Process {
         while !self.owners.is_empty() {
             match tokio::time::timeout(SLOW_STOP, self.owners.join_next()).await {
                 Ok(ended) => failure = failure.or(ended.map(reason).filter(|&it| it != Ended::Stopped)),
-                // Unless a supervisor has asked for the stop, nobody would ever kill the process.
+                // A supervisor times out only the stops that it has requested, so this process must exit by itself.
                 Err(_) if failure.is_some() => {
                     warn!("exiting without the members that are still waiting for the disk");
                     break;

@@ -122,7 +122,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     let capacities = list("capacities", &cluster.capacities, count)?.unwrap_or_else(|| vec![1; count.into()]);
     let join = join(&cluster.join, regular < count)?;
     let address = |number: u16| Address(format!("n{number}").into());
-    let unlimited = limits::Chosen::new();
+    let defaults = limits::Chosen::new();
     let config = |number: u16| -> Checked<Config> {
         let index = usize::from(number) - 1;
         let mut config = Config::new(ClusterId::of_name(CLUSTER), address(number));
@@ -155,7 +155,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
         set(&mut config.grow_after, &cluster.grow_after);
         set(&mut config.shrink_after, &cluster.shrink_after);
         let is_exempt = cluster.mixed_limits && number.is_multiple_of(2);
-        limits::set(&mut config, if is_exempt { &unlimited } else { &file.limits }, &file.storage)?;
+        limits::set(&mut config, if is_exempt { &defaults } else { &file.limits }, &file.storage)?;
         config.validate().map_err(|error| misfit(cluster, error))?;
         Ok(config)
     };

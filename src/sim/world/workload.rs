@@ -131,7 +131,7 @@ pub struct Client {
     /// In an open loop, the time at which the latest action was due.
     arrival: Instant,
     /// For sessions: the context of everything the client has seen for each key. Clones of a world share this map
-    /// and the next two (copy-on-write).
+    /// (copy-on-write), as well as `told` and `written`.
     seen: Arc<SortedMap<Bytes, Bytes>>,
     /// For listed operations: the context from the last response for each key.
     told: Arc<SortedMap<Bytes, Bytes>>,

@@ -216,8 +216,8 @@ fn showed(key: &Bytes, shown: &Siblings, node: &Subject) -> Option<Finding> {
 }
 
 fn showed_hints(key: &Bytes, shown: &Siblings, node: &Subject) -> Option<Finding> {
-    // A reply that has waited for a sync may also recall a hint that has been delivered and then stored again.
     let targets = node.node.hint_targets(key);
+    // Only an immediate reply describes the present disk. A deferred one describes the moment of its request.
     let is_immediate = node.stable.durable[node.host] == node.node.durable() && !targets.is_empty();
     let dot =
         dots(shown).find(|&dot| is_immediate && !node.stable.has_hint(node.host, &targets, key, dot))?;
