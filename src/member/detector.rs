@@ -39,6 +39,8 @@ struct Voice {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Charges {
     by: SortedMap<NodeId, Voice>,
+    /// The number of rounds for which an accusation has named a generation whose description this node lacks.
+    pub outdated_rounds: u32,
 }
 
 impl Charges {
@@ -54,6 +56,16 @@ impl Charges {
         let before = self.by.len();
         self.by.retain(|_, voice| voice.last >= sign);
         self.by.len() < before
+    }
+
+    /// Returns the latest generation that any accuser has seen.
+    pub fn generation(&self) -> Option<Generation> {
+        self.by.values().map(|voice| voice.last.0).max()
+    }
+
+    /// Extends all accusations to a later run of the member, which has ended too.
+    pub fn extend_to(&mut self, generation: Generation) {
+        self.by.values_mut().for_each(|voice| voice.last = voice.last.max((generation, 0)));
     }
 
     /// Drops accusations that have not been renewed within `ttl`: their authors may have failed or seen a sign of life.

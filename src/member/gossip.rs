@@ -176,7 +176,7 @@ pub struct Gossip {
     pub layout: LayoutId,
     /// Whether the sender expects a reply.
     pub wants_reply: bool,
-    /// The members that the sender knows only by ID. The reply should contain their descriptions.
+    /// The members that the sender knows only by ID or from an earlier run. The reply should describe them.
     pub wanted: Vec<NodeId>,
 }
 

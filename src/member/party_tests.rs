@@ -597,3 +597,21 @@ fn a_member_with_longer_rounds_stays_usable_for_as_long_as_it_replies() {
     party.run(8, |_, _| true, |node| node != 8);
     assert!(party.down(0, 8));
 }
+
+#[test]
+fn a_returning_node_fetches_the_description_of_a_member_that_has_restarted_and_gone_down_meanwhile() {
+    let (mut party, lost) = (Party::new(5), NodeId(4));
+    let reborn = Card { birth: 7, ..card(4, 2) };
+    party.views[4] =
+        ClusterView::new(reborn.clone(), EVERY, SUSPECT_AFTER, GossipLimits::default(), party.now);
+    let is_apart = |from, to| from != 0 && to != 0;
+    party.run(2, is_apart, |_| true);
+    party.run(60, is_apart, |node| node != 4);
+    party.run(2, |_, _| true, |node| node != 4);
+    assert!(party.views[0].is_outdated(lost));
+    let wanted = party.views[0].tell(&mut party.rng, Audience::Anybody, LayoutId::default()).wanted;
+    let reply = party.views[1].tell(&mut party.rng, Audience::Asker(NodeId(0), &wanted), LayoutId::default());
+    party.views[0].merge(NodeId(1), &reply, party.now);
+    assert_eq!((party.views[0].card(lost), party.views[0].invariants()), (Some(&reborn), Ok(())));
+    assert!(party.views[0].is_down(lost) && !party.views[0].is_outdated(lost));
+}

@@ -41,6 +41,9 @@ const LOOKED_AT: usize = 4;
 /// the node concludes that the other incarnation is still running.
 const RAISES_MAX: u32 = 8;
 
+/// The number of rounds for which a node waits for the description of a member's last run.
+const DESCRIPTION_ROUNDS: u32 = 32;
+
 /// A change in a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
@@ -402,6 +405,8 @@ impl ClusterView {
         let (ttl, count) = (self.patience().saturating_mul(2), self.count());
         for (&node, charges) in &mut self.charges {
             changes.extend(charges.lapse(ttl, count, now).then_some(Change::Lapsed(node)));
+            let is_outdated = charges.generation() > self.members.get(node).map(|it| it.card.generation);
+            charges.outdated_rounds = if is_outdated { charges.outdated_rounds.saturating_add(1) } else { 0 };
         }
         self.charges.retain(|_, charges| !charges.is_empty());
         changes
@@ -486,6 +491,19 @@ impl ClusterView {
         !self.unheard.is_empty()
     }
 
+    /// Returns whether `node` has restarted and then fallen silent while this node was away. Its address, site or disk
+    /// may have changed. Gossip omits silent members, so this node has to ask for the new description.
+    fn lacks_description(&self, node: NodeId) -> bool {
+        self.charges.get(&node).and_then(Charges::generation) > self.generation(node)
+    }
+
+    /// Returns whether a newer description of `node` is probably on its way. The wait is limited, because the nodes
+    /// that had the description may have died too.
+    pub fn is_outdated(&self, node: NodeId) -> bool {
+        self.charges.get(&node).is_some_and(|it| it.outdated_rounds < DESCRIPTION_ROUNDS)
+            && self.lacks_description(node)
+    }
+
     /// Returns whether this node is outside `layout` and should ask for unknown members without a pause. It cannot
     /// serve requests without them.
     pub fn is_catching_up(&self, layout: &Layout) -> bool {
@@ -545,6 +563,16 @@ impl ClusterView {
         let generation = member.card.generation.merged(news.card.generation);
         if generation > member.card.generation {
             let news = news.in_generation(generation);
+            if news.heartbeat == 0
+                && let Some(charges) =
+                    self.charges.get_mut(&node).filter(|it| it.generation() >= Some(generation))
+            {
+                // This describes a run that has already ended, so it is no sign of life.
+                charges.extend_to(generation);
+                (member.card, member.heartbeat) = (news.card.clone(), 0);
+                member.standing = Standing { transfer: member.standing.transfer, ..Standing::default() };
+                return [Change::Joined(news.card)].into();
+            }
             self.keepers.change(node, &member.keeps_for, &news.keeps_for);
             *member = Peer::new(&news, now);
             self.rumours.start(index);

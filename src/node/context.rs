@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId, OpId, Slot, Zone};
 use crate::base::rng::Stream;
-use crate::base::time::{Duration, Instant, Now};
+use crate::base::time::{Duration, Instant, Now, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::disk::Disk;
@@ -390,6 +390,12 @@ impl<'a> Context<'a> {
         if self.placement.is_some_and(|placement| placement.history().is_changing()) {
             self.send(node, Message::LayoutWanted);
         }
+    }
+
+    /// Returns the expiry time up to which keys may be deleted. Deleting can wait until both of this node's times
+    /// agree.
+    pub fn expiry_due(&self) -> WallTime {
+        WallTime(self.now.wall.min(self.uncorrected.wall).0.saturating_sub(self.config.clock_skew_max.0))
     }
 
     pub fn fact(&mut self, fact: Fact) {

@@ -111,7 +111,7 @@ impl ExpiredKeys {
         let room = self.window.size(window_max(ctx)).saturating_sub(self.open.len());
         self.is_blocked = room == 0;
         if let Some(pass) = self.pass.as_ref().filter(|_| self.is_blocked) {
-            let arrears = Duration(due(ctx).0.saturating_sub(pass.next.0.0));
+            let arrears = Duration(ctx.expiry_due().0.saturating_sub(pass.next.0.0));
             let (most, now) = (ctx.config.consistency.timeout.divided(2), ctx.now.mono);
             self.window.note_full(arrears, most, now, |entries| has_inflow(entries, replica, ctx));
         }
@@ -177,7 +177,7 @@ impl ExpiredKeys {
 
     /// Starts a pass. The pass lowers its bound again for each entry that it leaves in the index.
     fn next_pass(&mut self, replica: &mut Replica, ctx: &Context) -> ExpiryPass {
-        let due = due(ctx);
+        let due = ctx.expiry_due();
         let released =
             [self.backlog.release(is_crowded(replica, ctx), ctx), self.deferred.release(ctx.now.mono)];
         for from in released.into_iter().flatten() {
@@ -346,15 +346,10 @@ fn examine(key: &Bytes, until: WallTime, due: WallTime, replica: &mut Replica, c
     DueKey { ended, bytes, is_kept: !is_removed }
 }
 
-/// Returns the expiry time up to which keys may be deleted. Deleting can wait until both of this node's times agree.
-fn due(ctx: &Context) -> WallTime {
-    WallTime(ctx.now.wall.min(ctx.uncorrected.wall).0.saturating_sub(ctx.config.clock_skew_max.0))
-}
-
 /// Returns whether at least this many index `entries` have fallen due since the window's previous check. If the answer
 /// would have to wait for the disk, assumes that they have.
 fn has_inflow(entries: usize, replica: &mut Replica, ctx: &mut Context) -> bool {
-    let (due, mut missing) = (due(ctx), entries.clamp(1, INFLOW_MAX));
+    let (due, mut missing) = (ctx.expiry_due(), entries.clamp(1, INFLOW_MAX));
     let [from, to] =
         [WallTime(due.0.saturating_sub(CHECK_EVERY.0)), due].map(|at| keyspace::expiry_key(at, b""));
     let count = |_: &[u8]| {

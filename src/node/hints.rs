@@ -177,6 +177,9 @@ impl Hints {
             return ctx.send(from, Message::Fetched { op, held: Held::Refused });
         };
         let waits = !kept.is_empty() && replica.store.unsynced_hints.contains(key);
+        if waits && replica.is_backlogged(from, ctx) {
+            return ctx.send(from, Message::Fetched { op, held: Held::Refused });
+        }
         if let Some(mut all) = self.delivered.get(key, ctx).cloned() {
             ctx.fact(Fact::HintRecalled);
             all.merge(&kept);

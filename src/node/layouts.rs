@@ -315,14 +315,23 @@ pub fn look_after(
     env: &mut Env,
 ) -> Result<bool, DiskError> {
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    let is_whole = at.replica.is_whole(ctx) && !at.repair.verification.needs_others(&mut at.replica, ctx);
+    let is_complete = at.replica.is_whole(ctx);
+    let is_whole = is_complete && !at.repair.verification.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
+    let whole = match cluster.placement() {
+        _ if is_whole => cluster.layout(),
+        // Damage that shows up after the report must still keep the other replicas from deleting their copies.
+        Some(placement) if is_complete && before.whole == placement.id() && store.engine.is_damaged() => {
+            LayoutId { version: placement.history().versions().1, ..placement.id() }
+        }
+        _ => before.whole,
+    };
     let transfer = at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole);
     // A rebuild that keeps failing may have no progress to report between its attempts.
     let is_rebuilding = shared.identity.loss().is_some()
         && cluster.placement().is_some_and(|placement| placement.member(shared.identity.node).is_some());
     let standing = Standing {
-        whole: if is_whole { cluster.layout() } else { before.whole },
+        whole,
         has_old_data: cluster.has_left()
             && store.exact_forest().is_none_or(|forest| forest.slots().next().is_some()),
         sweep: at.repair.sweep.progress(),

@@ -271,6 +271,7 @@ impl Mechanisms {
     /// Coordinates a request that did not come from a client. The outcome arrives as if this node had forwarded the
     /// request to itself. The request is never passed on, because another node would treat it as a client's.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
+        self.hints.absorb(&request.key, &mut self.replica, ctx);
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
         self.coordinator.begin(asker, Way::forwarded(HOPS_MAX), &zone, request, &mut self.replica, ctx);
     }

@@ -28,7 +28,6 @@ use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::origin::Origin;
 use crate::node::repair::Repair;
-use crate::node::repair::leavers::Leavers;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::tombstones::Sweep;
@@ -67,8 +66,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     if cluster.placement().is_some_and(|placement| placement.history().is_joining(identity.node)) {
         numbering.admit(cluster.layout());
     }
-    let mut sweep = Sweep::new(store.floor.series(), env.now.mono);
-    sweep.leavers = Leavers::open(&mut store, env.now.mono, env.disk);
+    let sweep = Sweep::open(&mut store, env.now.mono, env.disk);
     let damage = store.engine.suspects(env.disk);
     let duplicates = DuplicateCheck::open(&cluster.view().own_news().card, &mut store, env.disk);
     let mut at = Mechanisms {

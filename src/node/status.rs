@@ -362,6 +362,11 @@ impl Look<'_> {
         self.cluster.has_plan()
     }
 
+    /// Returns whether an operator's abort is waiting for the members' decision.
+    pub fn is_aborting(self) -> bool {
+        self.has_plan() && self.cluster.orders.aborts
+    }
+
     /// Returns the orders that roll back the change in progress, or `None` if there is nothing to roll back.
     pub fn abort(self) -> Option<Orders> {
         let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));

@@ -128,7 +128,7 @@ impl Replicas {
     }
 
     /// Returns whether `nodes` plus `more` additional nodes form a majority of each replica set.
-    pub(super) fn is_majority(&self, nodes: Mask, more: u8) -> bool {
+    pub fn is_majority(&self, nodes: Mask, more: u8) -> bool {
         self.sets.iter().all(|set| (nodes & set.members).count_ones() as u8 + more >= majority(set.members))
     }
 

@@ -139,8 +139,8 @@ impl ReadTally {
             // Even a late replica is worth waiting for, unless the read asks the remaining keepers.
             return true;
         }
-        if self.answered == 0 {
-            // Stand-ins alone can meet R, but their hints may date from an earlier outage.
+        if self.replicas.fewest(self.answered) == 0 {
+            // Stand-ins and new replicas alone can meet R, but the hints may date from an earlier outage.
             return self.pending() & !self.late != 0;
         }
         let doubted = self.unheard_keepers().fold(self.doubted, |mask, keeper| mask | keeper.hints_for);

@@ -293,22 +293,41 @@ impl Refetch {
     /// `replicas` has either sent the data or reported it as permanently lost. Two replicas may be damaged in the same
     /// slot, as long as the damage is at different positions.
     pub fn is_known(&self, slot: Slot, replicas: &[NodeId]) -> bool {
-        let next = Slot(slot.0 + 1);
-        let whole = Part { from: (slot, Bytes::default()), to: (next, Bytes::default()) };
-        let mut unsettled: Vec<Part> = self.parts.iter().filter_map(|part| part.within(&whole)).collect();
+        self.reported_by_all(slot, replicas, &self.unknown).is_empty()
+    }
+
+    /// Returns whether some position in `slot` is damaged on all `replicas`.
+    pub fn is_lost(&self, slot: Slot, replicas: &[NodeId]) -> bool {
+        !self.reported_by_all(slot, replicas, &self.damaged).is_empty()
+    }
+
+    /// Returns whether some position in `slot` is damaged on all `replicas`, but may become readable on one of them.
+    pub fn may_reappear(&self, slot: Slot, replicas: &[NodeId]) -> bool {
+        let lost = self.reported_by_all(slot, replicas, &self.damaged);
+        let mut transient = self.unknown.iter().filter(|(of, _)| replicas.contains(of));
+        transient.any(|(_, part)| lost.iter().any(|lost| lost.within(part).is_some()))
+    }
+
+    /// Returns the requested parts of `slot` for which `reports` has an entry from each of the `replicas`.
+    fn reported_by_all(&self, slot: Slot, replicas: &[NodeId], reports: &[(NodeId, Part)]) -> Vec<Part> {
+        let whole = Part::rest_of_slot((slot, Bytes::default()));
+        let mut common: Vec<Part> = self.parts.iter().filter_map(|part| part.within(&whole)).collect();
         for node in replicas {
-            let unknown = self.unknown.iter().filter(|(of, _)| of == node).map(|(_, part)| part);
-            let both = unknown.flat_map(|part| unsettled.iter().filter_map(|left| left.within(part)));
-            unsettled = both.collect();
+            let own = reports.iter().filter(|(of, _)| of == node).map(|(_, part)| part);
+            common = own.flat_map(|part| common.iter().filter_map(|left| left.within(part))).collect();
         }
-        unsettled.is_empty()
+        common
     }
 
     /// Returns the slots for which a replica may still supply more data. The iterator is lazy, because a waiting repair
     /// calls this method on every step and usually needs only the first of thousands of slots.
     pub fn unknown_slots(&self) -> impl Iterator<Item = Slot> {
-        let mut seen = SortedSet::new();
-        self.unknown.iter().flat_map(|(_, part)| part.slots()).filter(move |&slot| seen.insert(slot))
+        slots_of(&self.unknown)
+    }
+
+    /// Returns the slots in which any replica has reported damage.
+    pub fn damaged_slots(&self) -> impl Iterator<Item = Slot> {
+        slots_of(&self.damaged)
     }
 
     /// Returns the merged data from all replicas, or `None` if a replica has not finished sending or the memory limit
@@ -316,6 +335,11 @@ impl Refetch {
     pub fn found(&self) -> Option<&SortedMap<Bytes, Siblings>> {
         (self.open.is_empty() && !self.is_too_large()).then_some(&self.found)
     }
+}
+
+fn slots_of(reports: &[(NodeId, Part)]) -> impl Iterator<Item = Slot> {
+    let mut seen = SortedSet::new();
+    reports.iter().flat_map(|(_, part)| part.slots()).filter(move |&slot| seen.insert(slot))
 }
 
 #[cfg(test)]

@@ -54,6 +54,7 @@ pub mod promise;
 pub mod protocol;
 pub mod rehearsal;
 pub mod remains;
+pub mod renumberings;
 pub mod spending;
 pub mod stable;
 pub mod status;
@@ -327,9 +328,9 @@ impl Judge {
                 Observation::Reborn { host } => self.ghost.note_reborn(*host, now, world.history()),
                 Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
                 Observation::Founded => self.ghost.note_founding(now),
-                Observation::SeriesUsed => self.ghost.note_series_used(),
-                Observation::Yielded if self.ghost.are_dots_comparable() => {}
-                Observation::Yielded => self.audit.note_renumbering(now),
+                Observation::Swept => self.ghost.note_series_used(),
+                Observation::Renumbered { host } => self.renumbered(*host, now),
+                Observation::Yielded { host } => self.yielded(world, *host),
                 Observation::Unexplained { host, kind, what } => {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
@@ -459,6 +460,23 @@ impl Judge {
         if !self.stable.is_stopped() {
             self.stable.start(host, &hosts[host]);
             self.hint_ledger.start(host, &hosts[host], &mut self.stable);
+        }
+    }
+
+    fn renumbered(&mut self, host: usize, now: Instant) {
+        self.ghost.note_series_used();
+        self.ghost.renumberings.begin(host, now);
+        self.excuse_old_dots(now);
+    }
+
+    fn yielded(&mut self, world: &World, host: usize) {
+        self.ghost.renumberings.end(world, host);
+        self.excuse_old_dots(world.now());
+    }
+
+    fn excuse_old_dots(&mut self, now: Instant) {
+        if !self.ghost.are_dots_comparable() {
+            self.audit.note_renumbering(now);
         }
     }
 

@@ -81,11 +81,12 @@ struct Frozen {
     numbers: core::ops::Range<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Purpose {
     Compaction,
-    Repair,
-    /// A repair that leaves out a block that has since become readable again.
+    /// A repair of the damage that was known when it began.
+    Repair(Suspect),
+    /// A repair whose table has since turned out to have other damage, or less.
     Withdrawn,
     Ingestion,
 }

@@ -119,6 +119,28 @@ fn a_repair_is_abandoned_if_the_block_becomes_readable_again() {
     assert_eq!(history.check_damaged(&mut store), 0);
 }
 
+/// While its footer is unreadable, a table with one bad block appears to be lost altogether.
+#[test]
+fn a_repair_of_a_whole_table_is_abandoned_if_the_footer_becomes_readable_again() {
+    let (mut store, history) = filled();
+    let table = tables(&mut store)[0];
+    assert!(store.disk.flip_bit(table, 100));
+    let unknown = history.check_damaged(&mut store);
+    store.pump().expect("the disk works");
+    let mut store = Store::must_open(small(), store.disk.clone());
+    let last_byte = store.disk.len(table).expect("the table exists") - 1;
+    store.disk.fail_reads(table, last_byte, None);
+    let whole = store.engine.suspects(&mut store.disk).remove(0);
+    store.engine.repair(&whole, &[], &mut store.disk).expect("the repair starts");
+    let (repair, work) = store.engine.poll_job().expect("the repair");
+    store.disk.fail_reads(table, last_byte, Some(0));
+    assert_eq!(store.engine.look_again(&mut store.disk), 0);
+    store.run(repair, work).expect("the disk works");
+    store.pump().expect("the disk works");
+    assert_matches!(&store.engine.suspects(&mut store.disk)[..], [part] if part.ranges != whole.ranges);
+    assert_eq!(history.check_damaged(&mut store), unknown);
+}
+
 /// One sector of a table is unreadable. Reading a key in the affected block fails instead of returning "not found". All
 /// other keys are readable, and the engine reports the damaged range.
 #[test]

@@ -16,12 +16,14 @@ const SAMPLE: usize = 8;
 const SILENT_CONTACTS: usize = 8;
 
 impl ClusterView {
-    /// Returns a random sample of the unknown members.
+    /// Returns a random sample of the members whose descriptions are missing or outdated.
     fn wanted(&self, rng: &mut Stream) -> Vec<NodeId> {
-        let count = self.unheard.len();
-        let max = self.limits.gossip_wanted;
+        let all =
+            self.unheard.iter().chain(self.charges.keys().filter(|&&node| self.lacks_description(node)));
+        let all: Vec<NodeId> = all.copied().collect();
+        let (count, max) = (all.len(), self.limits.gossip_wanted);
         let first = if count > max { rng.below(count as u64) as usize } else { 0 };
-        self.unheard.iter().cycle().skip(first).take(count.min(max)).copied().collect()
+        all.iter().cycle().skip(first).take(count.min(max)).copied().collect()
     }
 
     /// Builds a message that describes this node, the members that the recipient asked about, members with news, and

@@ -86,7 +86,9 @@ impl Proposer {
     }
 
     /// Lets a gossip round pass in which there is nothing to propose, so that a long pause cannot delay a later order.
-    pub fn rest(&mut self) -> Messages {
+    /// Unless this node `has_accepted` a layout, a late promise must not revive a change that is no longer needed.
+    pub fn rest(&mut self, has_accepted: bool) -> Messages {
+        self.proposal.take_if(|_| !has_accepted);
         self.pause -= u64::from(self.pause > PAUSE_MAX);
         Messages::new()
     }

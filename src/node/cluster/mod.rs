@@ -92,7 +92,7 @@ pub struct Cluster {
     proposer: Proposer,
     turn: Turn,
     unfinished: Unfinished,
-    orders: Orders,
+    pub(in crate::node) orders: Orders,
     pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
     met: SortedMap<NodeId, Card>,
@@ -667,6 +667,10 @@ impl Cluster {
 
     /// Proposes the next layout if a change is needed.
     pub fn propose(&mut self, identity: &Identity, config: &Config, is_silent: IsSilent) -> Messages {
+        let is_outdated = !self.orders.relies_on.iter().all(|&node| self.view.usable(node));
+        if is_outdated && self.has_plan() && self.accepted().is_none() {
+            self.order(Orders { withdraws: true, ..Orders::default() });
+        }
         let may_propose = self.may_vote(identity) && !self.is_wrongly_alone(self.layout_heard);
         let Some(placement) = self.placement.as_ref().filter(|_| may_propose) else {
             return Messages::new();
@@ -693,7 +697,7 @@ impl Cluster {
                 self.proposer.propose(me, life, current, || plan::pinned(next, me, placement, &self.view))
             }
             (None, Some(next)) => self.proposer.propose(me, life, current, || next),
-            (None, None) => self.proposer.rest(),
+            (None, None) => self.proposer.rest(self.accepted().is_some()),
         }
     }
 
@@ -734,7 +738,9 @@ impl Cluster {
             }
             DecisionStep::Answer(reply) => {
                 // After a partition, a member's vote can arrive before gossip reports that the member is up.
-                if self.orders.nodes.get(&from) == Some(&Order::Leave) {
+                // An accepted layout may already be decided, however, so it has to be completed.
+                let order = self.orders.nodes.get(&from);
+                if order == Some(&Order::Leave) || order.is_none() && self.accepted().is_none() {
                     self.proposer.spare(from);
                 }
                 let (decided, messages) =

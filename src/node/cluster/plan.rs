@@ -62,6 +62,9 @@ pub struct Orders {
     /// The layout on which the operator has based these orders. Such orders are carried out together or not at all, and
     /// they lapse if another layout takes effect first.
     pub basis: Option<LayoutId>,
+    /// The nodes that were up when the operator's plan was checked. The orders lapse if one of them falls silent,
+    /// because the change may then leave keys without a majority.
+    pub relies_on: Vec<NodeId>,
     /// Whether these orders abort a change. They lapse if the change ends first.
     pub aborts: bool,
     /// Whether these orders come from the scaling policy alone, and so must not apply what waits for an operator.
@@ -98,6 +101,7 @@ impl Orders {
         self.n = newer.n.or(self.n);
         self.updates |= newer.updates;
         (self.gone, self.basis, self.aborts) = (newer.gone, newer.basis, newer.aborts);
+        self.relies_on = newer.relies_on;
     }
 
     pub fn is_empty(&self) -> bool {
@@ -229,8 +233,7 @@ pub fn next(
             let is_clear = tenants(card, placement, &known) <= 1;
             match members.iter_mut().find(|member| is_clear && has_address(member, card, &known)) {
                 Some(_) if !is_ordered && may_have_moved(card, view) => {}
-                // The member's directory may yet come back.
-                Some(member) if !is_ordered && has_only_copy(member.node, history) => {}
+                Some(member) if !is_ordered && !is_replaceable(member.node, history, view) => {}
                 None if only_replaces || !(is_ordered || is_welcome && is_clear) => {}
                 Some(member) => {
                     lost.push(member.node);
@@ -243,7 +246,7 @@ pub fn next(
     members.order_by_key(|member| member.node);
     let admits = |new: &Card, old| {
         orders.contains_key(&new.node)
-            || is_automatic && may_succeed(new, view) && !has_only_copy(old, history)
+            || is_automatic && may_succeed(new, view) && is_replaceable(old, history, view)
     };
     let succeeds = |new: &Card, old| is_ready(new.node) && !usable(old) && admits(new, old);
     lost.extend(succeeded(&members, placement, &known, succeeds));
@@ -253,10 +256,24 @@ pub fn next(
 /// Returns whether `node` belongs to a cluster that keeps one replica per key or has had only one host, so that no
 /// other member has all its keys. A second replica or host does not count until it has fetched its data.
 pub fn has_only_copy(node: NodeId, history: &History) -> bool {
-    let oldest = &history.layouts()[0];
-    oldest
+    is_only_holder(node, &history.layouts()[0])
+}
+
+/// Returns whether a new node at the last known address of `node` may take its place without an order. The directory
+/// with an only copy may yet come back.
+fn is_replaceable(node: NodeId, history: &History, view: &ClusterView) -> bool {
+    !may_have_only_copy(node, history) && !view.is_outdated(node)
+}
+
+/// Like [`has_only_copy`], but allows for a change that has ended in this node's absence.
+pub fn may_have_only_copy(node: NodeId, history: &History) -> bool {
+    history.layouts().iter().any(|layout| is_only_holder(node, layout))
+}
+
+fn is_only_holder(node: NodeId, layout: &Layout) -> bool {
+    layout
         .member(node)
-        .is_some_and(|member| oldest.n == 1 || member.site.host.is_some() && oldest.hosts() == 1)
+        .is_some_and(|member| layout.n == 1 || member.site.host.is_some() && layout.hosts() == 1)
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
@@ -305,7 +322,10 @@ fn successor(
         return None;
     }
     let known = view.members();
-    update_hosts(&mut members, known.iter().map(|(card, _)| *card));
+    update_hosts(
+        &mut members,
+        known.iter().map(|(card, _)| *card).filter(|card| !view.is_outdated(card.node)),
+    );
     if !is_ordered {
         defer_first_zones(&mut members, current, &known);
         // The last layout must replace all dead members, because the change may wait for the data of any of them.
@@ -495,7 +515,7 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
             return false;
         };
         match member.birth == card.birth {
-            true => is_restoring(card.node, placement, view),
+            true => is_restoring(card.node, placement, view) || view.is_outdated(card.node),
             // The node has lost its disk, whether or not it also gains slots.
             false => standing.transfer.is_some() || standing.whole.version == 0,
         }
@@ -675,6 +695,10 @@ mod tests {
         let members = || [1, 2].map(|node| Member::new(NodeId(node), card(1).site, 1, node)).into();
         let history = |n| History::from(Layout::new(1, n, members()).expect("a valid layout"));
         assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &history(n))), [true, false]);
+        let lowered = history(2).newest().next(1, members(), Vec::new()).expect("a valid layout");
+        let changing = history(2).followed_by(lowered).expect("there is room");
+        let view = Bench::new(2).view;
+        assert_eq!([history(2), changing].map(|it| is_replaceable(NodeId(2), &it, &view)), [true, false]);
     }
 
     #[test]

@@ -2,6 +2,7 @@ use super::*;
 use crate::member::gossip::News;
 use crate::node::cluster::founder::{LAYOUT_AWAITED, PATIENCE};
 use crate::node::testing::{Bench, card};
+use crate::quorum::ballot::Answer;
 
 fn sender_of(gossip: &Gossip) -> Sender {
     let Card { node, generation, .. } = gossip.sender.card;
@@ -54,6 +55,51 @@ fn a_node_that_gossips_under_an_old_generation_is_told_its_latest_one() {
     cluster.on_stale(latest.node, &Message::Gossip(Box::new(request)), &mut out);
     let [Send { message: Message::Gossip(reply), .. }] = &out.sends[..] else { panic!("{:?}", out.sends) };
     assert!(reply.others.iter().any(|news| news.card == latest));
+}
+
+#[test]
+fn late_promises_complete_a_change_only_if_it_is_still_needed() {
+    for is_needed in [true, false] {
+        let mut bench = Bench::new(3);
+        let (history, layout) = (bench.placement.history().clone(), bench.placement.id());
+        let mut cluster = founder(&mut bench, 1);
+        adopt(&mut cluster, &mut bench, &history);
+        (2..=4).for_each(|node| meet(&mut cluster, &mut bench, node, layout));
+        let (identity, config) = (bench.shared.identity.clone(), bench.shared.config.clone());
+        let asked = (0..20).find_map(|_| cluster.propose(&identity, &config, &|_, _| false).pop());
+        let Some((_, Message::Decision(ask))) = asked else { panic!("n4 should be proposed: {asked:?}") };
+        if !is_needed {
+            hear(&mut cluster, &mut bench, card(4), 2, LayoutId::default());
+            assert_eq!(cluster.propose(&identity, &config, &|_, _| false), []);
+        }
+        let proceeds = (1..=3).any(|node| {
+            let step = DecisionStep::Answer(Answer::Promised { accepted: None, remembers: true });
+            let (promise, rng) = (Decision { step, ..(*ask).clone() }, &mut bench.shared.rng);
+            let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
+            let handled = cluster.on_decision(NodeId(node), promise, &identity, rng, &mut env);
+            handled.is_ok_and(|(_, messages)| !messages.is_empty())
+        });
+        assert_eq!(proceeds, is_needed);
+    }
+}
+
+#[test]
+fn an_order_lapses_once_a_node_that_its_plan_relied_on_is_silent() {
+    let mut bench = Bench::new(3);
+    let (history, layout) = (bench.placement.history().clone(), bench.placement.id());
+    let mut cluster = founder(&mut bench, 1);
+    adopt(&mut cluster, &mut bench, &history);
+    (2..=3).for_each(|node| meet(&mut cluster, &mut bench, node, layout));
+    let removal = Orders::of(NodeId(3), Order::Leave);
+    cluster.order(Orders { basis: Some(layout), relies_on: [NodeId(2)].into(), ..removal });
+    while cluster.view.usable(NodeId(2)) {
+        cluster.propose(&bench.shared.identity, &bench.shared.config, &|_, _| false);
+        assert!(cluster.has_plan());
+        bench.pass(bench.shared.config.gossip_every);
+        cluster.view.beat(bench.now.mono);
+    }
+    cluster.propose(&bench.shared.identity, &bench.shared.config, &|_, _| false);
+    assert!(!cluster.has_plan());
 }
 
 #[test]

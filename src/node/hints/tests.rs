@@ -54,6 +54,20 @@ fn a_read_waits_for_a_sync_only_if_it_returns_a_hint_that_is_not_on_disk_yet() {
 }
 
 #[test]
+fn reads_of_an_unsynced_hint_do_not_pile_up_while_the_disk_hangs() {
+    let mut bench = Bench::new(5);
+    bench.shared.config.limits.backlog_max = 2;
+    let (mut hints, key) = (hints(&mut bench), bench.key(false));
+    let target = bench.others(&key)[0];
+    keep(&mut hints, &mut bench, target, &key);
+    for op in [OpId(6), OpId(7)] {
+        bench.act(|replica, ctx| hints.on_fetch(PEER, op, &key, replica, ctx));
+    }
+    assert_eq!(bench.sent(), [(PEER, Message::Fetched { op: OpId(7), held: Held::Refused })]);
+    assert_eq!(bench.replica.waiting(), 2);
+}
+
+#[test]
 fn a_handoff_is_not_reported_as_slowed_while_clients_are_unaffected() {
     let mut bench = Bench::new(5);
     let (mut hints, key) = (hints(&mut bench), bench.key(false));

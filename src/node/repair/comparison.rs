@@ -19,7 +19,7 @@ use crate::node::message::{Message, NO_REPLY};
 use crate::node::repair::tag;
 use crate::node::repair::transfer::Transfer;
 use crate::node::replica::store::StoreError;
-use crate::node::replica::{Replica, note_error};
+use crate::node::replica::{Replica, keyspace, note_error};
 use crate::repair::exchange::{self, Exchange, TransferPage};
 use crate::repair::merkle::{GROUPS, slots_of};
 use crate::ring::placement::Placement;
@@ -28,6 +28,8 @@ use crate::storage::Position;
 
 /// The least number of exchange rounds before a fetch. Repair sends only the keys that differ, so it goes first.
 const ROUNDS_BEFORE_FETCH: u64 = 8;
+/// A fetch also waits for `sweep_every` divided by this number. A longer wait might not fit between two restarts.
+const WAITS_PER_SWEEP: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Comparison {
@@ -46,6 +48,8 @@ pub struct Comparison {
     behind: SortedSet<NodeId>,
     /// The log position that covers the compared data.
     position: Position,
+    /// Whether `position` also covers the note that this node has compared the series.
+    is_recorded: bool,
 }
 
 impl Comparison {
@@ -62,24 +66,26 @@ impl Comparison {
             fetch: None,
             behind: SortedSet::new(),
             position,
+            is_recorded: false,
         }
     }
 
-    /// Returns whether no differences remain and the compared data is on disk.
+    /// Returns whether no differences remain and the result is on disk, along with the compared data.
     pub fn is_complete(&self, replica: &Replica) -> bool {
-        self.left.is_empty() && self.position <= replica.store.engine.durable()
+        self.is_recorded && self.position <= replica.store.engine.durable()
     }
 
     /// Sends the requests that are due. The node's trees must match its data.
-    pub fn round(&mut self, placement: &Placement, replica: &Replica, ctx: &mut Context) {
+    pub fn round(&mut self, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
         let (now, every) = (ctx.now.mono, ctx.config.retry_every());
-        if self.left.is_empty() {
-            return;
-        }
-        if self.asked.is_none_or(|asked| now.since(asked) >= every) {
+        if !self.left.is_empty() && self.asked.is_none_or(|asked| now.since(asked) >= every) {
             self.send_hashes(placement, replica, ctx);
         }
-        let patience = every.saturating_mul(ROUNDS_BEFORE_FETCH).max(ctx.config.sweep_every);
+        if self.left.is_empty() {
+            return self.record(replica, ctx);
+        }
+        let patience =
+            every.saturating_mul(ROUNDS_BEFORE_FETCH).max(ctx.config.sweep_every.divided(WAITS_PER_SWEEP));
         if self.fetch.is_none() && self.differs_since.is_some_and(|since| now.since(since) >= patience) {
             let me = ctx.me();
             let sources =
@@ -90,6 +96,18 @@ impl Comparison {
         }
         self.fetch.iter_mut().for_each(|fetch| fetch.throttle.adapt());
         self.ask(replica, ctx);
+    }
+
+    /// Logs the result, because the node must keep [late frames](crate::node::repair::late_frames) out even after a
+    /// restart. If the disk is full, the next round retries.
+    fn record(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        if self.is_recorded {
+            return;
+        }
+        let series = self.series.max(replica.store.note(keyspace::COMPARED, ctx.disk).unwrap_or(0));
+        if let Ok((_, position)) = replica.store.write(keyspace::COMPARED, &series, ctx.disk) {
+            (self.position, self.is_recorded) = (position, true);
+        }
     }
 
     fn send_hashes(&mut self, placement: &Placement, replica: &Replica, ctx: &mut Context) {
@@ -234,6 +252,7 @@ mod tests {
             let content = Content { part, entries, unknown, next: None, may_pass: false };
             let page = TransferPage { pass, content, swept: 0, is_strained: false };
             bench.act(|replica, ctx| comparison.on_page(peer, page, replica, ctx));
+            bench.act(|replica, ctx| comparison.round(&placement, replica, ctx));
             assert!(!comparison.is_complete(&bench.replica));
             bench.sync();
             assert_eq!(comparison.is_complete(&bench.replica), is_intact);

@@ -5,7 +5,8 @@
 //! write replaces, and the other replicas' floors would remove the write itself.
 //!
 //! A replica that receives an unknown old write from outside the replicas therefore starts its comparison over. If the
-//! comparison has ended, the replica does not merge the write: it already has every old write that counts.
+//! comparison has ended, the replica does not merge the write: it already has every old write that counts. The other
+//! replicas may have acted on that report, so it still binds the replica after a withdrawal or a restart.
 
 use alloc::boxed::Box;
 
@@ -32,24 +33,23 @@ pub fn admits(
     ctx: &mut Context,
 ) -> bool {
     let &Message::Store { op, ref key, ref siblings, .. } = message else { return true };
-    let SweepProgress { delivered, compared, known, .. } = sweep.progress();
+    let SweepProgress { delivered, compared, known, .. } = sweep.promised();
     if !siblings.clock().is_before(delivered) || siblings.ballot().is_some() || !is_outsider(from, key, ctx) {
         return true;
     }
-    // If the sender has hints left to deliver, the sweep is waiting for them, so they must be accepted.
-    let is_closed =
-        compared > known && siblings.clock().is_before(compared.min(ctx.view.standing(from).sweep.delivered));
-    let floor = Some(store.floor_of(key)).filter(|&floor| siblings.clock().is_before(floor));
+    // Another replica may already have a floor for the compared series, and no gossip can rule that out.
+    let floor = store.floor_of(key).max(if compared > known { compared } else { 0 });
     let beside = match store.look_at(key, ctx.disk, |held| has_unseen_write(siblings, held.clock())) {
         Ok(false) => return true,
-        Ok(true) if !is_closed && floor.is_none() => {
+        Ok(true) if !siblings.clock().is_before(floor) => {
             sweep.compare_again();
             return true;
         }
         Ok(true) => {
             ctx.fact(Fact::LeftOutRefused);
             fetch_from_replicas(key, ctx);
-            floor.map(|floor| Box::new(Siblings::missing(floor)))
+            // The refusal is final, or a sender that keeps the write as a hint would hold up the sweep.
+            Some(Box::new(Siblings::missing(floor)))
         }
         // A read error may pass before the merge reads the key again, so the write must not go on unscreened.
         Err(error) => {
@@ -87,8 +87,10 @@ fn has_unseen_write(news: &Siblings, held: &Clock) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::OpId;
     use crate::member::gossip::Standing;
     use crate::node::testing::{Bench, written};
+    use core::assert_matches;
 
     #[test]
     fn an_unknown_old_write_from_outside_restarts_a_comparison_and_is_refused_after_it() {
@@ -111,16 +113,22 @@ mod tests {
 
             (2..=4).for_each(|node| sweep.on_matched(NodeId(node), 2, u128::MAX, replica, ctx));
             sweep.round(|_| true, replica, ctx);
+        });
+        bench.sync();
+        bench.act(|replica, ctx| {
+            sweep.round(|_| true, replica, ctx);
+            let mut restarted = Sweep::open(&mut replica.store, ctx.now.mono, ctx.disk);
+            assert!(!admits(outsider, &write, &mut restarted, &mut replica.store, ctx));
             assert!(!admits(outsider, &write, &mut sweep, &mut replica.store, ctx));
             assert!(admits(replicas[0], &write, &mut sweep, &mut replica.store, ctx));
         });
-        // The next sweep waits for a sender that still has such hints.
+        // A sender that the sweep has left out still has such hints, and has to drop them.
         let behind = SweepProgress { delivered: 0, ..progress };
         bench.hear(outsider, Standing { sweep: behind, ..Standing::default() });
-        bench.act(|replica, ctx| {
-            assert!(admits(outsider, &write, &mut sweep.clone(), &mut replica.store, ctx));
-        });
-        bench.hear(outsider, Standing { sweep: progress, ..Standing::default() });
+        let hint =
+            Message::Store { op: OpId(5), key: key.clone(), siblings: written("old").into(), early: false };
+        bench.act(|replica, ctx| assert!(!admits(outsider, &hint, &mut sweep, &mut replica.store, ctx)));
+        assert_matches!(bench.sent().last(), Some((_, Message::Stored { ack: None, beside: Some(_), .. })));
         bench.act(|replica, ctx| {
             assert!(replica.merge(&key, &written("old"), ctx).is_ok());
             assert!(admits(outsider, &write, &mut sweep, &mut replica.store, ctx));

@@ -48,7 +48,10 @@ pub fn screen(
     {
         return Some(message);
     }
-    if ctx.view.standing(from).sweep.numbered < sweep.delivered
+    // Once the sender has caught up, it sends no more hints for old writes, so such a frame is late.
+    let is_late =
+        matches!(&message, Message::Hint { siblings, .. } if siblings.clock().is_before(sweep.delivered));
+    if (is_late || ctx.view.standing(from).sweep.numbered < sweep.delivered)
         && let Some((siblings, refusal)) = refusal(&message)
         && siblings.has_write_before(from, sweep.delivered)
     {

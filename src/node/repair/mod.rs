@@ -58,6 +58,7 @@ use crate::node::limits::Limits;
 use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
+use crate::node::repair::deliveries::Deliveries;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
@@ -122,6 +123,8 @@ impl Repair {
     /// Discards any progress that applies only to this node's current cluster.
     pub fn leave_cluster(&mut self, now: Instant) {
         self.table.abandon();
+        // The keys that await delivery are about to get dots that this cluster must not see.
+        self.merkle.deliveries = Deliveries::default();
         self.surplus = SurplusRemoval::default();
         self.sweep.reset(0, now);
     }
@@ -453,6 +456,22 @@ mod tests {
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
     use core::assert_matches;
+
+    #[test]
+    fn a_node_that_yields_delivers_no_more_keys_to_its_old_cluster() {
+        let (mut bench, peer) = (Bench::new(3), NodeId(2));
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        let keys = ["a", "b", "c", "d", "e", "f"].map(Bytes::from);
+        bench.view.note_version(peer, Some(VERSION));
+        bench.act(|replica, ctx| {
+            assert!(keys.iter().all(|key| replica.merge(key, &written(&"v".repeat(16 << 10)), ctx).is_ok()));
+            repair.merkle.deliveries.add(peer, keys.into(), replica, ctx);
+            repair.merkle.deliveries.round(ctx);
+        });
+        assert!(repair.merkle.deliveries.is_behind(peer));
+        repair.leave_cluster(bench.now.mono);
+        assert!(!repair.merkle.deliveries.is_behind(peer));
+    }
 
     /// While rebuilding its disk, a node receives a slot and then loses the only table that holds the slot's data.
     #[test]

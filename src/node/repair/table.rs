@@ -331,6 +331,14 @@ pub fn has_sources(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool
     affected(&parts(suspect), me, placement).all(|slot| sources(slot, me, placement).next().is_some())
 }
 
+/// Returns the sources whose answers about `slot` count. A replica that has just gained the slot reports no damage,
+/// although it may have no data yet, so a repair that `is_patient` prefers the others.
+fn telling_sources(slot: Slot, is_patient: bool, me: NodeId, placement: &Placement) -> Vec<NodeId> {
+    let (new, old): (Vec<_>, Vec<_>) =
+        sources(slot, me, placement).partition(|&node| is_patient && placement.gains(node, slot));
+    if old.is_empty() { new } else { old }
+}
+
 /// Returns whether the only other replicas of an affected slot have just gained that slot. Such replicas get their data
 /// from this node, so their replies must not replace a block that may become readable again.
 fn relies_on_newcomers(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool {
@@ -393,34 +401,38 @@ impl TableRepairTask {
     }
 
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
-    /// replica has sent its data for that position or reported the data as permanently lost.
+    /// replica has sent its data for that position or reported the data as permanently lost. A repair that
+    /// `is_patient` does not accept such a report while another replica's read errors may hide the last copy.
     fn is_answered(&self, is_patient: bool, replica: &Replica, ctx: &Context) -> bool {
         // A later layout may have replicas that this repair never asked, and their silence would pass for an answer.
         let Some(placement) = ctx.placement.filter(|placement| self.is_under(placement)) else {
             return false;
         };
-        let me = ctx.me();
         self.unknown_slots(replica, ctx).all(|slot| {
-            // A replica that has just gained the slot reports no damage, although it may have no data yet.
-            let (new, old): (Vec<_>, Vec<_>) =
-                sources(slot, me, placement).partition(|&node| is_patient && placement.gains(node, slot));
-            self.refetch.is_known(slot, if old.is_empty() { &new } else { &old })
+            let sources = telling_sources(slot, is_patient, ctx.me(), placement);
+            self.refetch.is_known(slot, &sources)
+                && !(is_patient && self.refetch.may_reappear(slot, &sources))
         })
     }
 
-    /// Withdraws the floor from the incomplete slots that no source could supply. The repair does not wait for them, so
-    /// the floor would declare their lost keys deleted. Returns false if the change cannot be made durable.
+    /// Withdraws the floor from the slots that no source could supply in full, because it would declare their lost keys
+    /// deleted. A source may since have recovered those keys. Returns false if the change cannot be made durable.
     fn withdraw_floor(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        let Some(placement) = ctx.placement else { return false };
-        let mut lost = SlotSet::default();
-        for slot in self.refetch.unknown_slots().filter(|&slot| replica.store.floor.of(slot) > 0) {
-            if !replica.completeness.is_readable(slot, ctx.identity)
-                && !self.refetch.is_known(slot, &Vec::from_iter(sources(slot, ctx.me(), placement)))
-            {
-                lost.insert(slot);
-            }
+        let (Some(placement), Replica { store, completeness, .. }) = (ctx.placement, replica) else {
+            return false;
+        };
+        let is_lost = |&slot: &Slot| {
+            store.floor.of(slot) > 0
+                && self.refetch.is_lost(slot, &telling_sources(slot, true, ctx.me(), placement))
+        };
+        let (mut lost, mut complete) = (SlotSet::default(), Vec::new());
+        for slot in self.refetch.damaged_slots().filter(is_lost) {
+            lost.insert(slot);
+            complete.extend(completeness.is_readable(slot, ctx.identity).then_some(slot));
         }
-        lost.is_empty() || replica.store.withdraw_floor(&lost, ctx.disk).is_ok()
+        lost.is_empty()
+            || store.withdraw_floor(&lost, ctx.disk).is_ok()
+                && (complete.is_empty() || completeness.doubt(&complete, store, ctx).is_ok())
     }
 
     /// Returns the slots that this node needs from a source with read errors. The rebuild of a lost disk will fetch the
@@ -436,12 +448,14 @@ impl TableRepairTask {
         })
     }
 
-    /// Returns whether every other replica of some affected slot has reported damage in that slot.
+    /// Returns whether every other replica of some affected slot has reported damage in that slot, or has only just
+    /// gained it.
     fn may_hold_last_copy(&self, ctx: &Context) -> bool {
         let Some(placement) = ctx.placement.filter(|_| self.refetch.is_shared()) else { return false };
         let me = ctx.me();
+        let may_lack = |node, slot| placement.gains(node, slot) || self.refetch.is_damaged(node, slot);
         affected(&parts(&self.suspect), me, placement)
-            .any(|slot| sources(slot, me, placement).all(|node| self.refetch.is_damaged(node, slot)))
+            .any(|slot| sources(slot, me, placement).all(|node| may_lack(node, slot)))
     }
 
     /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's

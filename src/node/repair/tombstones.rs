@@ -39,6 +39,7 @@ use crate::base::id::{NodeId, OpId};
 use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::types::part::TypedPart;
+use crate::disk::Disk;
 use crate::member::gossip::SweepProgress;
 use crate::member::view::ClusterView;
 use crate::node::cleanup;
@@ -48,7 +49,7 @@ use crate::node::identity::Identity;
 use crate::node::repair::comparison::Comparison;
 use crate::node::repair::leavers::Leavers;
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
+use crate::node::replica::store::{Previous, Store, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, prefetch, promises};
 use crate::node::timer::Timer;
 use crate::ring::placement::Placement;
@@ -69,7 +70,8 @@ pub struct Sweep {
     /// The series whose hints this node has delivered, and the end of the log at that time.
     logged: Option<(u32, Position)>,
     pub(super) comparison: Option<Comparison>,
-    /// The highest series that this node has reported as compared. Peers may still act on a withdrawn report.
+    /// The highest series that this node has reported as compared. Peers may still act on a report that has been
+    /// withdrawn, or that an earlier run has made.
     ever_compared: u32,
     /// The start of a comparison that has just ended.
     pub(super) compared_since: Option<Instant>,
@@ -131,6 +133,14 @@ impl Sweep {
         }
     }
 
+    /// Starts over from the floor in `store`.
+    pub fn open(store: &mut Store, now: Instant, disk: &mut dyn Disk) -> Sweep {
+        let mut sweep = Sweep::new(store.floor.series(), now);
+        sweep.leavers = Leavers::open(store, now, disk);
+        sweep.ever_compared = sweep.ever_compared.max(store.note(keyspace::COMPARED, disk).unwrap_or(0));
+        sweep
+    }
+
     /// Starts over from `floor`, but keeps waiting for the same leavers.
     pub fn reset(&mut self, floor: u32, now: Instant) {
         *self = Sweep { leavers: core::mem::take(&mut self.leavers), ..Sweep::new(floor, now) };
@@ -147,7 +157,8 @@ impl Sweep {
 
     /// Returns the furthest progress that the other nodes may be relying on.
     pub fn promised(&self) -> SweepProgress {
-        SweepProgress { compared: self.ever_compared, ..self.progress }
+        let delivered = self.progress.delivered.max(self.ever_compared);
+        SweepProgress { delivered, compared: self.ever_compared, ..self.progress }
     }
 
     /// Returns the series that this node should start now, if any. `newest` is the newest series that any node has
@@ -306,6 +317,7 @@ impl Sweep {
     /// remain.
     fn compare(&mut self, series: u32, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
         let comparison = self.comparison(series, placement, replica, ctx);
+        let series = comparison.series;
         if comparison.is_complete(replica) {
             self.compared_since = Some(comparison.began);
             (self.progress.compared, self.comparison) = (series, None);
@@ -315,7 +327,8 @@ impl Sweep {
         }
     }
 
-    /// Returns the comparison for `series`, which starts now unless it is already in progress.
+    /// Returns the comparison in progress, or starts one for `series`. Every restart in the cluster opens a new series,
+    /// so a comparison that started over for each of them might never end.
     fn comparison(
         &mut self,
         series: u32,
@@ -323,7 +336,7 @@ impl Sweep {
         replica: &Replica,
         ctx: &mut Context,
     ) -> &mut Comparison {
-        self.comparison.take_if(|comparison| comparison.series != series);
+        self.comparison.take_if(|comparison| comparison.series > series);
         self.comparison.get_or_insert_with(|| Comparison::new(series, placement, replica, ctx))
     }
 
@@ -341,7 +354,8 @@ impl Sweep {
         let Some(placement) = ctx.settled_placement() else {
             return;
         };
-        let is_due = series > self.progress.compared && series == self.progress.delivered;
+        let is_current = self.comparison.as_ref().is_some_and(|comparison| comparison.series == series);
+        let is_due = is_current || series > self.progress.compared && series == self.progress.delivered;
         if is_due && is_whole(placement, replica, ctx.identity) {
             self.comparison(series, placement, replica, ctx).on_matched(from, groups, replica, ctx.now.mono);
         }

@@ -44,9 +44,14 @@ pub const UNPROVEN: &[u8] = &[NOTE, b'u', b'n', b'p', b'r', b'o', b'v', b'e', b'
 
 /// The engine keys of the notes that no other replica can restore. Every log carries them, because damage to a table
 /// could destroy them for good. A damaged log, by contrast, makes the node refetch all its data.
-pub const IRREPLACEABLE: [&[u8]; 7] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS];
+pub const IRREPLACEABLE: [&[u8]; 8] =
+    [FLOOR, COMPARED, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS];
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
+
+/// The engine key of the note holding the highest series that this node may have reported as
+/// [compared](crate::node::repair::tombstones).
+pub const COMPARED: &[u8] = &[NOTE, b'c', b'o', b'm', b'p', b'a', b'r', b'e', b'd'];
 
 /// The engine key of the note holding the highest ballot of any register whose tombstone has been removed.
 pub const SWEPT_BALLOT: &[u8] = &[NOTE, b'b', b'a', b'l', b'l', b'o', b't'];

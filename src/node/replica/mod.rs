@@ -26,6 +26,7 @@ pub mod unsynced;
 pub mod votes;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
@@ -75,8 +76,8 @@ pub struct Replica {
     was_full: bool,
     /// Whether the disk was short of space after the last step.
     was_short: bool,
-    /// When this node first requested a sync after the last one completed.
-    syncs_since: Option<Instant>,
+    /// The syncs in flight, each with the time of its request. The oldest comes first.
+    syncs: Vec<(SyncTicket, Instant)>,
 }
 
 impl Replica {
@@ -94,7 +95,7 @@ impl Replica {
             waiting_page,
             was_full: false,
             was_short: false,
-            syncs_since: None,
+            syncs: Vec::new(),
         }
     }
 
@@ -358,7 +359,7 @@ impl Replica {
         result: Result<(), DiskError>,
         ctx: &mut Context,
     ) -> Result<(), DiskError> {
-        if let Some(since) = self.syncs_since.take() {
+        for (_, since) in self.syncs.extract_if(.., |(other, _)| *other == ticket) {
             ctx.responses.note_sync(ctx.now.mono.since(since));
         }
         let before = self.store.engine.durable();
@@ -409,15 +410,15 @@ impl Replica {
     /// Asks the driver to run any syncs that are due.
     pub fn request_syncs(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
         while let Some(request) = self.store.engine.poll_sync(ctx.disk).map_err(|poisoned| poisoned.why)? {
-            self.syncs_since.get_or_insert(ctx.now.mono);
+            self.syncs.push((request.ticket, ctx.now.mono));
             ctx.out.syncs.push(request);
         }
         Ok(())
     }
 
-    /// Returns how long the disk has had work without completing any sync.
+    /// Returns how long the oldest sync has been in flight.
     pub fn sync_wait(&self, now: Instant) -> Duration {
-        self.syncs_since.map_or(Duration::ZERO, |since| now.since(since))
+        self.syncs.first().map_or(Duration::ZERO, |&(_, since)| now.since(since))
     }
 
     /// Records the fence if an earlier attempt has failed.
@@ -458,6 +459,7 @@ impl Replica {
         if self.store.engine.is_short_of_space() {
             ctx.timers.set(ctx.now.mono + RECLAIM_AGAIN, Timer::Reclaim);
         }
+        self.note_events(ctx);
     }
 
     /// Reports any rare engine events that have occurred since the last step.

@@ -311,8 +311,9 @@ impl Store {
         Ok(())
     }
 
-    /// Discards the floor and syncs the log.
+    /// Discards the floor and any comparison that would have raised it, and syncs the log.
     pub fn discard_floor(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.engine.put(keyspace::COMPARED, None, disk)?;
         Floor::default().record(&mut self.engine, disk)?;
         self.floor = Floor::default();
         Ok(self.engine.sync_now(disk)?)

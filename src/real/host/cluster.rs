@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::base::time::Instant;
-use crate::node::cluster::plan::{Order, Orders, has_only_copy};
+use crate::node::cluster::plan::{Order, Orders, has_only_copy, may_have_only_copy};
 use crate::node::input::Input;
 use crate::node::look::Look;
 use crate::node::repair::holdup::Holdup;
@@ -35,14 +35,17 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
         return Ok((describe(look, &status, Outage::of(look), now), None));
     };
-    if look.has_plan() && matches!(changes[..], [Change::Abort { .. }]) {
+    let is_abort = matches!(changes[..], [Change::Abort { .. }]);
+    // Repeating an abort that has timed out must not cancel it.
+    let has_other_plan = look.has_plan() && !(is_abort && look.is_aborting());
+    if has_other_plan && is_abort {
         let input = matches!(ask, Ask::Order(_))
             .then(|| Input::Order(Orders { withdraws: true, ..Orders::default() }));
         return Ok((json!({ "withdraws": true }), input));
     }
     let placement = look.placement().ok_or("ERR the cluster is still forming")?;
     let (orders, is_order) = (orders::of(changes, look, placement, &status)?, matches!(ask, Ask::Order(_)));
-    if is_order && look.has_plan() && orders.gone.is_empty() {
+    if is_order && has_other_plan && orders.gone.is_empty() {
         return Err(
             "ERR another change is pending on this node: wait for it, or run `kvnode cluster abort`".into()
         );
@@ -62,7 +65,10 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(Value, Option<Inpu
     }
     let plan = plan(&orders, look, (placement, &after), &status);
     // Two changes that are each harmless could add up to one that neither operator has seen.
-    let orders = Orders { basis: Some(placement.id()), ..orders };
+    let is_relied_on =
+        |&node: &NodeId| node != status.node && look.view().usable(node) && orders.gone.is_empty();
+    let relies_on = after.layout().nodes().filter(is_relied_on).collect();
+    let orders = Orders { basis: Some(placement.id()), relies_on, ..orders };
     Ok((plan, is_order.then_some(Input::Order(orders))))
 }
 
@@ -148,7 +154,7 @@ fn describe_member(member: &MemberStatus, me: NodeId, look: Look) -> Value {
         "rebuilding": look.placement().is_some_and(|it| is_rebuilding(member.node, it, look.view())),
         "awaited": member.is_awaited,
         "needs_force": look.needs_force(member.node),
-        "only_copy": look.placement().is_some_and(|placement| has_only_copy(member.node, placement.history())),
+        "only_copy": look.placement().is_some_and(|it| may_have_only_copy(member.node, it.history())),
         "join": member.standing.join.name(),
         "old_data": member.standing.has_old_data,
         "busy_percent": member.standing.load.busy,

@@ -414,7 +414,7 @@ impl Inbox {
         self.load.replicas.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of replicas per key in the newest layout. With too few hosts, it is less than N.
+    /// Returns the fewest replicas per key of any layout in force. With too few hosts, that is less than N.
     pub fn copies(&self) -> u8 {
         self.load.copies.load(Ordering::Relaxed)
     }

@@ -113,7 +113,7 @@ fn log_disk(fact: Fact, look: Look) {
                 "the damage is too extensive to give up, and no other replica has the data: restore a backup"
             );
         }
-        Fact::DamageFound if is_only_replica(look) => error!(
+        Fact::DamageFound if is_only_replica(look) && look.config().abandon_damage => error!(
             file = look.table_under_repair().map(tracing::field::display),
             "a table is damaged, and `storage.abandon_damage` is set: giving up its damaged keys for good"
         ),

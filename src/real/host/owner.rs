@@ -478,7 +478,8 @@ impl Owner {
     fn follow_layout(&mut self) {
         let (me, placement) = (self.node.sender().node, self.node.look().placement());
         self.outlet.set_kept(|slot| placement.is_some_and(|placement| placement.keeps(me, slot)));
-        self.outlet.set_copies(placement.map_or(0, |placement| placement.layout().copies() as u8));
+        let layouts = placement.into_iter().flat_map(|placement| placement.history().layouts());
+        self.outlet.set_copies(layouts.map(|layout| layout.copies() as u8).min().unwrap_or(0));
         journal::log_layout(self.node.look());
         self.compare_settings();
     }

@@ -20,7 +20,7 @@ use crate::real::redis::budget::EVICTED;
 use crate::real::redis::clients::Ends;
 use crate::real::redis::server::Server;
 use crate::real::redis::session::{STRANGER_MAX, Session};
-use crate::real::redis::traffic::{Running, Traffic};
+use crate::real::redis::traffic::Traffic;
 use crate::real::tls::transport::{Exchanged, Transport};
 
 /// The buffer space reserved for each read, in bytes. The buffer grows only as bytes arrive, regardless of any declared
@@ -166,10 +166,15 @@ async fn sleep_until(deadline: Option<Instant>) {
 /// Completes once a half-closed connection counts as abandoned. Until the node sends a reply, a client that has timed
 /// out and gone looks like one that is still reading. A connection therefore ends if its commands stand still for
 /// `patience`, and can be evicted much earlier. Otherwise, the retries of a few clients could fill every place.
-async fn abandoned(ended: Option<Instant>, working: &Running, known: Option<&Known>, patience: Duration) {
+async fn abandoned(
+    ended: Option<Instant>,
+    is_working: impl Fn() -> bool,
+    known: Option<&Known>,
+    patience: Duration,
+) {
     let (mut since, pause) = (ended.unwrap_or_else(Instant::now), patience / STANDSTILL_CHECKS);
-    while since.elapsed() < patience || working.any() {
-        if working.any() {
+    while since.elapsed() < patience || is_working() {
+        if is_working() {
             since = Instant::now();
         }
         let eviction = async {
@@ -251,7 +256,7 @@ impl Connection {
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
             let gives_up = self.gone_since.map(|since| since + patience);
             let stalls_in = patience.saturating_sub(self.unread_for());
-            let abandoned = abandoned(self.ended, &self.session.working, self.known.as_ref(), patience);
+            let abandoned = abandoned(self.ended, self.session.is_working(), self.known.as_ref(), patience);
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;

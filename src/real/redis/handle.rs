@@ -26,6 +26,7 @@ use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Tic
 use crate::real::redis::budget::{Charge, EVICTED, SMALL};
 use crate::real::redis::held::Held;
 use crate::real::redis::server::Server;
+use crate::real::redis::traffic::Later;
 use crate::real::redis::turns::{Lane, Mode, Turn, Turns};
 use crate::real::redis::users::User;
 use crate::real::redis::{options, reply};
@@ -52,6 +53,9 @@ static SCRIPTS: Semaphore = Semaphore::const_new(8);
 /// Stays below a node's limit on concurrent listings, so that further ones wait instead of failing.
 static LISTINGS: Semaphore = Semaphore::const_new(32);
 
+/// Shorter waits for a turn are normal on a busy key.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
+
 /// A connection's handle to the node. Each request uses the command's options, falling back to the connection's.
 #[derive(Clone, Debug)]
 pub struct Handle {
@@ -71,10 +75,12 @@ pub struct Handle {
     has_turns: bool,
     /// The memory that the command holds.
     pub charge: Arc<Charge>,
+    /// Tells the connection that a step has long been waiting for its turn.
+    stuck: Later,
 }
 
 impl Handle {
-    pub fn new(server: Server, user: Arc<User>, defaults: Options, charge: Charge) -> Handle {
+    pub fn new(server: Server, user: Arc<User>, defaults: Options, charge: Charge, stuck: Later) -> Handle {
         let (options, read, written, scripted) = Default::default();
         Handle {
             server,
@@ -86,6 +92,7 @@ impl Handle {
             scripted,
             has_turns: false,
             charge: charge.into(),
+            stuck,
         }
     }
 
@@ -98,6 +105,20 @@ impl Handle {
         self.has_turns |= !lanes.is_empty();
         let turns = self.server.turns.clone();
         (self, async move { turns.take(lanes, Mode::Exclusive).await })
+    }
+
+    /// Waits for the `turns` of a step. A long wait counts as a standstill, although the command has begun.
+    pub async fn wait_for<T>(&self, turns: impl Future<Output = T>) -> T {
+        let report = async {
+            tokio::time::sleep(STUCK_AFTER).await;
+            let _stuck = self.stuck.begin();
+            core::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            turns = turns => turns,
+            never = report => never,
+        }
     }
 
     /// Reads a strong key after every `timeout`, and returns the first error. When the key has no quorum, each command

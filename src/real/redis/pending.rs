@@ -26,7 +26,7 @@ pub struct Pending {
     first: u64,
     /// The total length of the finished replies.
     bytes: usize,
-    /// The total size of the responses to unfinished commands.
+    /// The memory that unfinished commands hold.
     partial: usize,
 }
 
@@ -56,7 +56,7 @@ pub struct Waiting {
     /// One entry per request: the response, or `None` if it has not arrived yet. Empty if the command has only one
     /// request, because a single response needs no buffering.
     answers: Vec<Option<Answer>>,
-    /// The total size of these responses.
+    /// The total size of these responses and of the arguments that `form` keeps.
     bytes: usize,
 }
 
@@ -65,6 +65,10 @@ impl Waiting {
         assert!(requests > 0, "a waiting command must have at least one request");
         let answers = if requests == 1 { Vec::new() } else { vec![None; requests] };
         Waiting { claims, _turns: turns, form, answers, bytes: 0 }
+    }
+
+    pub fn holding(self, bytes: usize) -> Waiting {
+        Waiting { bytes, ..self }
     }
 
     /// Records the response to request `part`. Returns the reply if no other response is outstanding.
@@ -141,6 +145,7 @@ impl Pending {
 
     /// Adds a command that is awaiting responses and returns its sequence number.
     pub fn wait(&mut self, reserved: Option<u64>, dialect: Dialect, waiting: Waiting) -> u64 {
+        self.partial += waiting.bytes;
         self.put(reserved, Slot { dialect, state: State::Waiting(waiting) })
     }
 

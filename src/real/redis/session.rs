@@ -112,7 +112,9 @@ pub struct Session {
     /// Whether the next command must wait for all in-flight requests to complete.
     waits_for_all: bool,
     /// The multi-step commands that are no longer waiting for their turn.
-    pub working: Running,
+    working: Running,
+    /// The steps of these tasks that have long been waiting for a busy key.
+    stuck: Running,
     /// The number of writes started since the last call to [`Session::rest`].
     writes: u32,
     /// The name of the last command, for `CLIENT LIST`.
@@ -154,6 +156,7 @@ impl Session {
             needed: 1,
             waits_for_all: false,
             working: Running::default(),
+            stuck: Running::default(),
             writes: 0,
             called: Vec::new(),
             transaction: None,
@@ -644,11 +647,10 @@ impl Session {
         }
         let wants_context = form.shows_context();
         self.open += requests.len();
-        let seq = self.pending.wait(
-            self.reserved,
-            self.dialect,
-            Waiting::new(claims, turns, Some(form), requests.len()),
-        );
+        // The node counts only the requests, but a view keeps its arguments, such as the names of fields.
+        let bytes = if matches!(form.shape, Shape::Look(..)) { self.starting } else { 0 };
+        let waiting = Waiting::new(claims, turns, Some(form), requests.len()).holding(bytes);
+        let seq = self.pending.wait(self.reserved, self.dialect, waiting);
         if self.batch.is_empty() {
             self.batch.reserve_exact(self.batched);
         }
@@ -684,13 +686,19 @@ impl Session {
         self.server.inbox.begun(1);
         let seq = self.pending.wait(self.reserved, self.dialect, Waiting::new(claims, Few::new(), None, 1));
         let (charge, bytes) = (self.account().charge(), self.starting + touches.len() * KEY_OVERHEAD);
-        let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone(), charge);
+        let handle = Handle::new(
+            self.server.clone(),
+            self.user.clone(),
+            self.defaults.clone(),
+            charge,
+            self.stuck.later(),
+        );
         let strong = self.server.inbox.strong();
         let register =
             touches.iter().find(|touch| touch.writes_strong(&strong)).and_then(Touch::key).cloned();
         let timeout = task.options.timeout;
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
-        let (counted, begin_work) = (self.server.traffic.tasks.begin(), self.working.later());
+        let (counted, working) = (self.server.traffic.tasks.begin(), self.working.later());
         let writer = touches.iter().any(|touch| touch.writes).then(|| self.server.traffic.writers.begin());
         tokio::spawn(async move {
             let _counted = (counted, writer);
@@ -710,10 +718,16 @@ impl Session {
                     return ticket.answer(Answer::Reply(Value::Error(error)));
                 }
             };
-            let _working = begin_work();
+            let _working = working.begin();
             ticket.answer(Answer::Reply(running.await));
         });
         true
+    }
+
+    /// Returns a function that tells whether a task has begun and is not waiting for other connections.
+    pub fn is_working(&self) -> impl Fn() -> bool {
+        let (working, stuck) = (&self.working, &self.stuck);
+        move || working.any() && !stuck.any()
     }
 
     /// Returns whether a task that accesses this many keys may start. If not, it waits for all earlier commands.

@@ -1,7 +1,7 @@
 //! [`Traffic`]: a node's client traffic counters, as reported by `INFO`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -33,14 +33,23 @@ impl Running {
         self.0.clone()
     }
 
-    /// Returns a function that works like [`Running::begin`].
-    pub fn later(&self) -> impl FnOnce() -> Option<Arc<()>> + use<> {
-        let weak = Arc::downgrade(&self.0);
-        move || weak.upgrade()
+    pub fn later(&self) -> Later {
+        Later(Arc::downgrade(&self.0))
     }
 
     pub fn any(&self) -> bool {
         Arc::strong_count(&self.0) > 1
+    }
+}
+
+/// Lets a task count itself as [`Running`] at some later time.
+#[derive(Clone, Debug)]
+pub struct Later(Weak<()>);
+
+impl Later {
+    /// Works like [`Running::begin`].
+    pub fn begin(&self) -> impl Send + use<> {
+        self.0.upgrade()
     }
 }
 

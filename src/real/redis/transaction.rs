@@ -107,7 +107,7 @@ impl Queued {
             _ => BTreeSet::new(),
         };
         let (handle, turns) = handle.in_lanes(lanes);
-        let _turns = turns.await;
+        let _turns = handle.wait_for(turns).await;
         perform(action, &handle).await
     }
 }

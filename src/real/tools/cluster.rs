@@ -24,8 +24,8 @@ use crate::real::tools::remote::Remote;
 const STATUS: &str = "KV.CLUSTER STATUS";
 /// How long a command waits for the members to agree on the requested change.
 const DECISION: Duration = Duration::from_secs(10);
-const OVERTAKEN: &str = "another change took effect first, so the requested change was withdrawn: check \
-                         `kvnode cluster status`, and repeat the command if the change is still needed";
+const OVERTAKEN: &str = "another change took effect first or a member went down, so the requested change was \
+                         withdrawn: check `kvnode cluster status`, and repeat the command if it is still needed";
 const UNKNOWN: &str = "the node has stopped answering, but the change may still take effect: check \
                        `kvnode cluster status` before you order another";
 
@@ -81,7 +81,10 @@ pub fn is_carried_out(plan: &Value, status: &Value) -> bool {
     let is_member = |node: &Value| {
         list(&status["members"]).iter().any(|it| it["node"] == *node && !it["slots"].is_null())
     };
-    list(&plan["added"]).iter().all(is_member)
+    // A plan that only updates the members' descriptions shows in nothing but the layout's version.
+    let has_edits = !list(&plan["added"]).is_empty() || !list(&plan["removed"]).is_empty();
+    (has_edits || status["layout"].as_u64() >= plan["layout"].as_u64())
+        && list(&plan["added"]).iter().all(is_member)
         && !list(&plan["removed"]).iter().any(is_member)
         && (plan["replicas_wanted"].is_null() || plan["replicas_wanted"] == status["replicas"])
 }
@@ -138,6 +141,12 @@ mod tests {
             order(&Remote::from(SocketAddr::from(([127, 0, 0, 1], 1))), "KV.CLUSTER REMOVE a", ask).is_ok()
         };
         assert_eq!(["a", "b"].map(outcome), [false, true]);
+    }
+
+    #[test]
+    fn a_commit_is_carried_out_only_once_its_layout_exists() {
+        let is_done = |layout| is_carried_out(&json!({ "layout": 3 }), &json!({ "layout": layout }));
+        assert_eq!([2, 3].map(is_done), [false, true]);
     }
 
     #[test]

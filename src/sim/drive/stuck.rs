@@ -7,8 +7,10 @@ use std::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::sorted::{SortedMap, SortedSet};
+use crate::member::gossip::Join;
 use crate::node::outlook::Outlook;
 use crate::repair::merkle::LEAVES;
+use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
@@ -19,9 +21,10 @@ use crate::sim::world::face::Core;
 /// The maximum number of reasons of each kind to show.
 const SHOWN: usize = 3;
 
-/// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no layout change is
-/// in progress, no client is waiting for a response, no delayed frame is in flight, all hints and all writes from
-/// dissolved clusters have been handed over, and all replicas of each slot have identical Merkle trees.
+/// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk or waiting for its
+/// vote, no layout change is in progress, no client is waiting for a response, no delayed frame is in flight, all hints
+/// and all writes from dissolved clusters have been handed over, and all replicas of each slot have identical Merkle
+/// trees.
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
     world.waiting() == 0
@@ -29,6 +32,7 @@ pub fn is_at_rest(world: &World) -> bool {
         && world.hosts().iter().all(|host| host.is_up() || world.is_gone(host.id()))
         && nodes.iter().all(|node| node.hints() == 0 && !node.hands_over() && !node.is_rebuilding())
         && !nodes.iter().any(|node| node.is_counting() || is_changing(node))
+        && awaiting_votes(world, &nodes).next().is_none()
         && differing(&nodes).next().is_none()
 }
 
@@ -71,6 +75,11 @@ pub fn explain(world: &World) -> Vec<Finding> {
             .on([node]));
         concerned.insert(node);
     }
+    for node in awaiting_votes(world, &nodes) {
+        add(Finding::new("no-vote", format!("{node} has no vote, because no layout lists its new disk"))
+            .on([node]));
+        concerned.insert(node);
+    }
     let pairs: Vec<(Slot, NodeId, NodeId)> = differing(&nodes).take(SHOWN).collect();
     for (slot, one, other) in pairs {
         concerned.extend([one, other]);
@@ -98,6 +107,22 @@ fn is_changing(node: &Core) -> bool {
     node.placement().is_some_and(|placement| {
         placement.history().is_changing() && placement.layout().member(node.id()).is_some()
     })
+}
+
+/// Returns the members with a new disk that the other members are numerous enough to list in a new layout. With
+/// `join = "manual"`, that is the operator's job.
+fn awaiting_votes<'a>(world: &World, nodes: &'a [&'a Core]) -> impl Iterator<Item = NodeId> + use<'a> {
+    let is_automatic = world.hosts().iter().all(|host| host.config().join != Join::Manual);
+    let can_be_listed = |node: &Core| {
+        node.placement().map(Placement::layout).is_some_and(|layout| {
+            let votes = |voter: &&&Core| layout.member(voter.id()).is_some() && !voter.has_unlisted_disk();
+            2 * nodes.iter().filter(votes).count() > layout.members().len()
+        })
+    };
+    nodes
+        .iter()
+        .filter(move |node| is_automatic && node.has_unlisted_disk() && can_be_listed(node))
+        .map(|node| node.id())
 }
 
 /// Returns the running nodes, except for any that cannot find the cluster because their seed has died.

@@ -32,6 +32,7 @@ use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, Remains};
+use crate::sim::judge::renumberings::Renumberings;
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
@@ -118,6 +119,7 @@ pub struct Ghost {
     /// The number of disks that were too badly damaged for a node to start and were replaced with empty ones.
     pub replaced: u64,
     pub steady: SteadyPeriods,
+    pub renumberings: Renumberings,
 }
 
 /// A node's table repairs. A repair may be abandoned between its preparation and its rewrite.
@@ -270,6 +272,7 @@ impl Ghost {
 
     pub fn note_stopped(&mut self, host: usize, now: Instant) {
         self.outages.push((host, now, None));
+        self.renumberings.note_stopped(host);
     }
 
     pub fn note_started(&mut self, host: usize, now: Instant) {

@@ -87,10 +87,12 @@ pub enum Observation {
     ForwardArrived { op: OpId, from: usize, to: usize },
     /// A node founded a cluster.
     Founded,
-    /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.
-    SeriesUsed,
-    /// A node joined another cluster with the same name, or renumbered a key in order to do so.
-    Yielded,
+    /// A node raised its floor.
+    Swept,
+    /// A node renumbered a key in order to join another cluster with the same name.
+    Renumbered { host: usize },
+    /// A node joined another cluster with the same name.
+    Yielded { host: usize },
     /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
 }

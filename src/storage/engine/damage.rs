@@ -102,40 +102,44 @@ impl Engine {
     /// replace. The manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages::new(disk, None);
-        let is_replaced = |table: u64| {
-            let written = self
-                .compaction
-                .as_ref()
-                .filter(|job| job.purpose == Purpose::Repair && job.work == Work::Written);
-            written.is_some_and(|job| job.inputs.iter().any(|input| input.number == table))
-        };
-        let is_due = |table: &&Arc<TableMeta>| self.is_suspect(table.number) && !is_replaced(table.number);
+        let is_written = self.compaction.as_ref().is_some_and(|job| job.work == Work::Written);
+        let replaced = self.under_repair().filter(|_| is_written).map(|suspect| suspect.table);
+        let is_due =
+            |table: &&Arc<TableMeta>| self.is_suspect(table.number) && replaced != Some(table.number);
         let whole: Vec<_> =
             self.levels.tables().filter(is_due).flat_map(|table| self.reread(table, &mut pages)).collect();
-        // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
-        // recomputed.
-        self.suspects = None;
-        if let Some(job) = self.compaction.as_mut().filter(|job| job.purpose == Purpose::Repair)
-            && job.inputs.iter().any(|input| whole.iter().any(|&(table, _)| table == input.number))
-        {
-            job.purpose = Purpose::Withdrawn;
-        }
         for place in &whole {
             self.damaged.remove(place);
             self.unrecorded.retain(|other| other != place);
             self.settled = false;
+        }
+        // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
+        // recomputed.
+        self.suspects = None;
+        if let Some(suspect) = self.under_repair().filter(|_| !is_written).cloned()
+            && !self.suspects(disk).contains(&suspect)
+            && let Some(job) = &mut self.compaction
+        {
+            job.purpose = Purpose::Withdrawn;
         }
         whole.len()
     }
 
     /// Returns whether a repair may drop an entry for `key`. The cache may still hold a copy of its damaged block.
     pub fn is_at_risk(&mut self, key: &[u8], disk: &mut dyn Disk) -> bool {
-        self.suspects(disk).iter().any(|suspect| suspect.contains(key) && suspect.may_have_had(key))
+        self.suspects(disk).iter().chain(self.under_repair()).any(|suspect| suspect.affects(key))
     }
 
     /// Returns whether a repair is about to replace a table. Until then, reads may still find the data that it drops.
     pub fn is_repairing(&self) -> bool {
-        self.compaction.as_ref().is_some_and(|job| job.purpose == Purpose::Repair)
+        self.under_repair().is_some()
+    }
+
+    fn under_repair(&self) -> Option<&Suspect> {
+        match &self.compaction.as_ref()?.purpose {
+            Purpose::Repair(suspect) => Some(suspect),
+            _ => None,
+        }
     }
 
     /// Returns whether any of the damage may be transient. Damage is permanent only if the disk returns the block and
@@ -211,7 +215,7 @@ impl Engine {
             work: Work::Waiting,
             job: Some(job),
             inputs,
-            purpose: Purpose::Repair,
+            purpose: Purpose::Repair(suspect.clone()),
             into: level,
             numbers,
         });

@@ -130,9 +130,8 @@ impl Engine {
         while let Some(source) = merge.step(&mut pages)?
             && let Some((key, value)) = merge.head(source)
         {
-            let is_hidden = hiding.iter().any(|(damaged, suspect)| {
-                *damaged <= source && suspect.contains(key) && suspect.may_have_had(key)
-            });
+            let is_hidden =
+                hiding.iter().any(|(damaged, suspect)| *damaged <= source && suspect.affects(key));
             if compare(key, to).is_ge() || !is_hidden && !each(key, value) {
                 break;
             }

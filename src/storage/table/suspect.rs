@@ -42,6 +42,11 @@ impl Suspect {
         filter::may_contain(&self.filter, filter::hash(key))
     }
 
+    /// Returns whether the damage may hide an entry for `key`.
+    pub fn affects(&self, key: &[u8]) -> bool {
+        self.contains(key) && self.may_have_had(key)
+    }
+
     /// Returns the IDs of the damaged blocks.
     pub(in crate::storage) fn places(&self) -> impl Iterator<Item = BlockId> {
         self.places.iter().map(|offset| (self.table, *offset))

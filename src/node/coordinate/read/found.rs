@@ -3,15 +3,32 @@
 use crate::base::few::Few;
 use crate::base::id::ClusterId;
 use crate::base::sorted::OrderBy;
+use crate::base::time::{Instant, WallTime};
 use crate::causal::context;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::request::{Found, Outcome, Rejection, Sources};
 
-/// Returns the outcome of a read that found `stored` under `key`. Expired values are omitted.
-pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx: &Context) -> Outcome {
-    let rest = stored.without_expired(ctx.now.wall);
+/// Returns the time by which a read that began at `started` judges lifetimes. If this node reads a key for itself, it
+/// deletes what has expired, so it must allow for an extension that the replies were too early to include.
+pub fn judged_at(asker: Asker, started: Instant, ctx: &Context) -> WallTime {
+    match asker.is(ctx.me()) {
+        true => WallTime(ctx.expiry_due().0.saturating_sub(ctx.now.mono.since(started).0)),
+        false => ctx.now.wall,
+    }
+}
+
+/// Returns the outcome of a read that began at `started` and found `stored` under `key`. Expired values are omitted.
+pub fn found(
+    key: &[u8],
+    stored: &Siblings,
+    sources: Sources,
+    asker: Asker,
+    started: Instant,
+    ctx: &Context,
+) -> Outcome {
+    let rest = stored.without_expired(judged_at(asker, started, ctx));
     let siblings = rest.as_ref().unwrap_or(stored);
     if !siblings.parts().is_empty()
         && let Some(outcome) = typed(key, siblings, sources, asker, ctx.identity.cluster)

@@ -470,7 +470,7 @@ fn read_alone(
         return None;
     }
     let siblings = replica.read(route.slot, ctx, |store, disk| store.load(key, disk))?;
-    let outcome = found(key, &siblings, Sources { replicas: 1, unheard: 0 }, asker, ctx);
+    let outcome = found(key, &siblings, Sources { replicas: 1, unheard: 0 }, asker, ctx.now.mono, ctx);
     (!matches!(outcome, Outcome::Rejected(_))).then_some(outcome)
 }
 

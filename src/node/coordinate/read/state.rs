@@ -13,7 +13,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::read::copies::Copies;
 use crate::node::coordinate::read::disputes::Disputes;
-use crate::node::coordinate::read::found::found;
+use crate::node::coordinate::read::found::{found, judged_at};
 use crate::node::pace::PATIENCE_MIN;
 use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
@@ -234,7 +234,8 @@ impl Read {
     fn is_enough_for_expiry(&self, goal: &Goal, ctx: &Context) -> bool {
         let holders = || self.tally.replicas().count(|node| goal.holders.contains(&node));
         self.asker.is(ctx.me())
-            && (holders() >= goal.merged.div_ceil(2).max(1) || goal.siblings.is_live(ctx.now.wall))
+            && (holders() >= goal.merged.div_ceil(2).max(1)
+                || goal.siblings.is_live(judged_at(self.asker, self.started, ctx)))
     }
 
     /// Such a result may not fit into a frame, so it cannot always go to another node.
@@ -254,7 +255,7 @@ impl Read {
             // The new context must cover the old one.
             Arc::make_mut(&mut siblings).raise_floor(self.floor.floor());
         }
-        found(&self.key, &siblings, sources, self.asker, ctx)
+        found(&self.key, &siblings, sources, self.asker, self.started, ctx)
     }
 
     /// Returns the outcome of a read that failed to produce a result.

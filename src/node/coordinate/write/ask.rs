@@ -58,8 +58,8 @@ pub struct Question {
     waits_for: Vec<NodeId>,
     /// Whether the query went to every other replica and every answer so far has been merged.
     is_complete: bool,
-    /// The number of other replicas whose copies have been merged.
-    copies: u8,
+    /// The other replicas whose copies have been merged.
+    copies: Vec<NodeId>,
     /// The highest floor of a replica that has nothing for the key. A merge does not store such an answer.
     floor: u32,
     /// The progress of a query that only needs to catch up.
@@ -152,8 +152,8 @@ fn can_ask(route: &Route, ctx: &Context) -> bool {
         || !has_usable_peer(route, ctx) && !inquiry.keepers(route.placement, route.slot, ctx).is_empty()
 }
 
-/// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if all replicas have been silent for a
-/// moment, because they may well acknowledge it.
+/// Like [`must_catch_up`], but a [fragile](is_fragile) write also catches up if a replica has been silent for a
+/// moment. That replica may well acknowledge the write, and the others may be unable to answer.
 pub fn first_quorum(
     request: &Request,
     route: &Route,
@@ -164,9 +164,12 @@ pub fn first_quorum(
     if let quorum @ Some(_) = must_catch_up(&request.command, route, consistency, ctx) {
         return quorum;
     }
+    let is_silent = |&node: &NodeId| !ctx.responds(node) && ctx.usable(node);
+    // If this node's copy meets W, the client has chosen speed, so the write waits only if no other replica responds.
+    let needs_others = || write_quorum(route, consistency, ctx).is_some_and(|it| it.shortfall().is_some());
     let must = consistency.sloppy
-        && certainty(route, ctx) == Certainty::Alone
-        && has_usable_peer(route, ctx)
+        && route.placement.replicas(route.slot).iter().any(is_silent)
+        && (certainty(route, ctx) == Certainty::Alone || needs_others())
         && is_fragile(request, replica, ctx);
     // The write that this node has missed may have had a higher W.
     must.then(|| majority(route, consistency, ctx))?
@@ -232,7 +235,7 @@ impl Question {
             late: ctx.wait(op, patience),
             waits_for: Vec::new(),
             is_complete: false,
-            copies: 0,
+            copies: Vec::new(),
             floor: 0,
             quorum: None,
             is_parked: false,
@@ -269,8 +272,12 @@ impl Question {
     /// have long been silent get no extra time, or every such write would stall. The reporter of a twin gets the same
     /// time.
     fn doubts_copy(&self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        let lacks_copies = ctx.placement.is_some_and(|placement| self.copies < placement.layout().n / 2);
         let slot = slot_of(&self.request.key);
+        // During a layout change, each set of replicas needs its own majority: a new replica may have nothing yet.
+        let lacks_copies = ctx.placement.is_some_and(|placement| {
+            let replicas = Route { placement, slot, zone: &self.zone }.replicas();
+            !replicas.is_majority(replicas.mask(|node| node == ctx.me() || self.copies.contains(&node)), 0)
+        });
         let is_needed = |node| lacks_copies && ctx.may_respond(node) || is_worth_waiting_for(node, slot, ctx);
         ctx.now.mono.since(self.started) < self.consistency.timeout.divided(DOUBT_SHARE)
             && (self.missing_reporter().is_some_and(|node| ctx.may_respond(node))
@@ -445,7 +452,7 @@ impl Questions {
         };
         question.is_complete &= is_merged;
         let is_copy = is_merged && matches!(held, Held::Siblings(_));
-        question.copies += u8::from(is_copy);
+        question.copies.extend(is_copy.then_some(node));
         if let Held::Siblings(held) = held
             && held.is_empty()
         {

@@ -155,11 +155,12 @@ impl WriteOp {
     /// waits too if a stand-in coordinates it, because a stand-in lacks the key's data even if it has missed no write.
     pub fn awaits_reports(&self, ctx: &Context) -> bool {
         let hints = self.tally.hints();
+        let reports = self.tally.acks().saturating_sub(hints).saturating_sub(self.forgetful.len() as u8);
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
         let is_hopeful = |node| node != ctx.me() && ctx.may_respond_in_time(node);
         self.kind == WriteKind::Plain
             && hints > 0
-            && self.tally.acks().saturating_sub(hints) < self.tally.needed().min(majority)
+            && reports < self.tally.needed().min(majority)
             && (self.source == Source::Hints || self.is_plain_delete())
             && self.tally.waits_for().any(is_hopeful)
             && self.has_time_to_spare(ctx)

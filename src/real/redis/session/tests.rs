@@ -3,6 +3,7 @@
 mod deferred;
 mod races;
 mod strong;
+mod waiting;
 
 use super::*;
 use crate::base::few::Few;

@@ -17,7 +17,7 @@ use crate::real::tools::cluster::health::{
 };
 
 pub const PENDING: &str = "the members have not agreed on the requested change yet; this node keeps trying until it \
-                           stops, or until you send it `kvnode cluster abort`";
+                           stops, another member goes down, or you send it `kvnode cluster abort`";
 
 pub fn status(reply: &Value) -> String {
     let number = |name: &str| reply[name].as_u64().unwrap_or(0);

@@ -1,4 +1,5 @@
-//! Handover: when two clusters with the same name merge, the last write to each key survives.
+//! Handover: when two clusters with the same name merge, the last write to each key survives, and no
+//! increment is lost or counted twice.
 //!
 //! The other checks identify a write by its dot and compare dots with clocks. That approach fails if a dissolved
 //! cluster has renumbered its writes or if one cluster's floor can be mistaken for the other's. In such a run, the
@@ -8,6 +9,7 @@ use std::format;
 
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
+use crate::sim::judge::check::types;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
 use crate::sim::world::operation::{Class, Operation};
@@ -33,6 +35,10 @@ pub fn check(history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
             findings.add(|| Finding::new("lost", format!("{last}: lost when two clusters merged")).by(last));
         }
     }
+    if ghost.renumberings.are_complete() {
+        let is_safe = |write: &Operation| !ghost.has_harmed_since(write.start) && !ghost.is_abandoned(write);
+        count += types::merged_counters(history, probe, is_safe, &mut findings);
+    }
     findings.conclude("handover", format!("two clusters merged; the last writes to {count} keys survived"))
 }
 
@@ -55,5 +61,24 @@ mod tests {
         sample.history[1].lifetime = Some(Lifetime::new(Instant(100), Duration::ZERO));
         let passes = |at| check(&sample.history, &Probe { at, ..sample.probe() }, &Ghost::default()).ok;
         assert_eq!([Instant(99), Instant(100)].map(passes), [false, true], "only an expiry excuses the loss");
+    }
+
+    #[test]
+    fn each_increment_counts_once_unless_a_renumbering_was_interrupted() {
+        let counter = |steps: &[&str]| {
+            let mut sample = Sample::default();
+            steps.iter().for_each(|step| sample.edit(Kind::Incr, step));
+            sample
+        };
+        let passes = |held: &[&str], ghost: &Ghost| {
+            check(&counter(&["5", "70"]).history, &counter(held).probe(), ghost).ok
+        };
+        let mut ghost = Ghost::default();
+        assert!(passes(&["70", "5"], &ghost));
+        assert!(!passes(&["70"], &ghost));
+        assert!(!passes(&["5", "70", "5"], &ghost));
+        ghost.renumberings.begin(0, Instant(1));
+        ghost.note_stopped(0, Instant(2));
+        assert!(passes(&["5", "70", "5"], &ghost));
     }
 }

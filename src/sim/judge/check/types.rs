@@ -92,6 +92,31 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Option<
     (!keys.is_empty()).then(|| findings.conclude("types-held", looked_at))
 }
 
+/// Checks the counters that clients have only incremented, without relying on dots. An acknowledged increment must
+/// count if its first attempt `is_safe`. Each attempt may count, because the attempts may have reached different
+/// clusters. Returns the number of counters.
+pub(super) fn merged_counters(
+    history: &[Operation],
+    probe: &Probe,
+    is_safe: impl Fn(&Operation) -> bool,
+    findings: &mut Findings,
+) -> usize {
+    let mut counters = edited(history);
+    counters.retain(|_, key| key.edits.iter().all(|edit| edit.kind == Kind::Incr && !edit.first.is_strong));
+    for (&name, key) in &mut counters {
+        key.edits.iter_mut().for_each(|edit| edit.is_forgotten = true);
+        let known = |edit: &Edit| match edit.acknowledged {
+            Some((_, write, _)) if is_safe(edit.first) && is_safe(write) => Known::Yes,
+            _ if edit.tries == 0 => Known::No,
+            _ => Known::Maybe,
+        };
+        let held = probe.keys.get(name).map_or_default(Key::merged);
+        let sum = Counter::of(held.parts().iter()).value().unwrap_or(0);
+        key.judge_steps(sum, known, MAYBE_MAX, &mut |wrong| findings.add(|| wrong.held_in(name)));
+    }
+    counters.len()
+}
+
 /// Returns the operations on each counter or set that was never overwritten or given a lifetime.
 pub(super) fn keys(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
     let mut keys = edited(history);

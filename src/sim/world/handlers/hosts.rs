@@ -291,9 +291,9 @@ impl World {
             Fact::GenerationRaised => self.observations.push(Observation::Reborn { host: node }),
             Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
             Fact::ClusterFounded => self.observations.push(Observation::Founded),
-            Fact::SweepEnded => self.observations.push(Observation::SeriesUsed),
-            Fact::KeyRenumbered => self.observations.extend([Observation::SeriesUsed, Observation::Yielded]),
-            Fact::ClusterYielded => self.observations.push(Observation::Yielded),
+            Fact::SweepEnded => self.observations.push(Observation::Swept),
+            Fact::KeyRenumbered => self.observations.push(Observation::Renumbered { host: node }),
+            Fact::ClusterYielded => self.observations.push(Observation::Yielded { host: node }),
             Fact::LayoutAdopted | Fact::LayoutsEnded => {
                 self.observations.push(Observation::Adopted { host: node });
             }
