@@ -48,7 +48,7 @@ pub fn admits(
         Ok(true) => {
             ctx.fact(Fact::LeftOutRefused);
             fetch_from_replicas(key, ctx);
-            // The refusal is final, or a sender that keeps the write as a hint would hold up the sweep.
+            // The refusal must be final: a sender that kept the write as a hint would hold up the sweep.
             Some(Box::new(Siblings::missing(floor)))
         }
         // A read error may pass before the merge reads the key again, so the write must not go on unscreened.

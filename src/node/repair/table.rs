@@ -333,7 +333,7 @@ pub fn has_sources(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool
 
 /// Returns the sources whose answers about `slot` count. A replica that has just gained the slot reports no damage,
 /// although it may have no data yet, so a repair that `is_patient` prefers the others.
-fn telling_sources(slot: Slot, is_patient: bool, me: NodeId, placement: &Placement) -> Vec<NodeId> {
+fn trusted_sources(slot: Slot, is_patient: bool, me: NodeId, placement: &Placement) -> Vec<NodeId> {
     let (new, old): (Vec<_>, Vec<_>) =
         sources(slot, me, placement).partition(|&node| is_patient && placement.gains(node, slot));
     if old.is_empty() { new } else { old }
@@ -409,7 +409,7 @@ impl TableRepairTask {
             return false;
         };
         self.unknown_slots(replica, ctx).all(|slot| {
-            let sources = telling_sources(slot, is_patient, ctx.me(), placement);
+            let sources = trusted_sources(slot, is_patient, ctx.me(), placement);
             self.refetch.is_known(slot, &sources)
                 && !(is_patient && self.refetch.may_reappear(slot, &sources))
         })
@@ -423,7 +423,7 @@ impl TableRepairTask {
         };
         let is_lost = |&slot: &Slot| {
             store.floor.of(slot) > 0
-                && self.refetch.is_lost(slot, &telling_sources(slot, true, ctx.me(), placement))
+                && self.refetch.is_lost(slot, &trusted_sources(slot, true, ctx.me(), placement))
         };
         let (mut lost, mut complete) = (SlotSet::default(), Vec::new());
         for slot in self.refetch.damaged_slots().filter(is_lost) {
