@@ -26,7 +26,7 @@ use crate::node::message::{Message, NO_REPLY};
 use crate::node::outbox::{Outbox, Send, Target};
 use crate::node::pace::PATIENCE_MAX;
 use crate::node::request::Rejection;
-use crate::node::responses::{Absence, Responses, prompt};
+use crate::node::responses::{Absence, Responses, probe_period, prompt};
 use crate::node::timer::{Timer, Timers};
 use crate::repair::exchange::Exchange;
 use crate::ring::placement::Placement;
@@ -241,8 +241,14 @@ impl<'a> Context<'a> {
         if node == self.me() || self.queueing() > self.now.mono.since(asked) && !self.is_in_doubt(node) {
             return Absence::Late;
         }
+        self.plan_probes();
         let retry = self.retry_silent();
         self.responses.absent(node, self.view.generation(node), asked, retry)
+    }
+
+    /// Makes sure that the peers that may have become silent or overdue are tested again, even without requests.
+    pub fn plan_probes(&mut self) {
+        self.timers.set_once(self.now.mono + probe_period(self.config.consistency.timeout), Timer::Probe);
     }
 
     /// Records that the usable peer `node` has closed its connection and accepts no new one.
@@ -291,6 +297,9 @@ impl<'a> Context<'a> {
         } else {
             if let Message::Fetch { op, .. } = message {
                 self.responses.queues.note_query(to, op, self.now.mono);
+            }
+            if message.for_quorum().is_some() {
+                self.responses.note_request(to, self.now.mono);
             }
             self.out.sends.push(Send { to: Target::Node(to), message });
         }
@@ -429,8 +438,12 @@ impl<'a> Context<'a> {
         self.remote_zone(node).map_or(Duration::ZERO, |zone| self.responses.distances.of(zone))
     }
 
-    /// Records that `node` has answered a question that this node asked at `asked`.
+    /// Records that `node` has answered a question that this node asked at `asked`. A late answer makes the
+    /// node overdue until it is tested again.
     pub fn note_round_trip(&mut self, node: NodeId, asked: Instant) {
+        if self.now.mono.since(asked) > prompt(self.config.consistency.timeout) {
+            self.plan_probes();
+        }
         // No time seems to pass while the clock is frozen.
         let took = Duration(self.now.mono.since(asked).0.saturating_sub(self.waited.0));
         let zone = self.remote_zone(node).or(self.view.card(node).map(|card| &card.site.zone));

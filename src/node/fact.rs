@@ -447,4 +447,6 @@ facts! {
     FileDeleted = "file_deleted",
     /// The storage engine had fallen behind during a renumbering, and the node continued where it had stopped.
     RenumberingResumed = "renumbering_resumed",
+    /// A node probed a silent or overdue peer, because it had no other request for that peer.
+    PeerProbed = "peer_probed",
 }

@@ -195,14 +195,19 @@ impl Hints {
 
     /// Merges this node's hints for a key into its own data before a request. A stand-in can become a replica of the
     /// key before it has delivered its hints, and no coordinator asks a replica for its hints.
-    pub fn absorb(&self, key: &Bytes, replica: &mut Replica, ctx: &mut Context) {
-        if self.index.lasts(key)
-            && ctx.is_replica(key)
-            && let Some(kept) = self.kept_of(key, replica, ctx)
+    /// Returns false if one of those hints is unreadable.
+    pub fn absorb(&self, key: &Bytes, replica: &mut Replica, ctx: &mut Context) -> bool {
+        if !self.index.lasts(key) || !ctx.is_replica(key) {
+            return true;
+        }
+        if let Some(kept) = self.kept_of(key, replica, ctx)
             && let Err(error) = replica.merge_hints(key, &kept, ctx)
         {
             note_error(error, ctx);
         }
+        let store = &mut replica.store;
+        !store.engine.is_damaged()
+            || hint_store::load_all(store, key, &self.index.targets_of(key), ctx.disk).is_ok()
     }
 
     /// Returns a page of keys for which this node keeps hints or has just [delivered](Delivered) them. The entries also

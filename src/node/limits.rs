@@ -65,8 +65,8 @@ chosen_limits! {
     /// Microseconds between the steps that remove moved data, expired keys or tombstones. A busy node pauses
     /// up to 16 times as long. A pause lasts at most one gossip round.
     cleanup_pause_micros: u64 = 1_000, 100 to 1_000_000;
-    /// Entries restored to the Merkle trees or the indexes per round after a table has been repaired. Each 4 KiB of a
-    /// value counts as an additional entry.
+    /// Entries restored to the Merkle trees per step, or to the indexes per round, after a table has been repaired.
+    /// Each 4 KiB of a value counts as an additional entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;
     /// Entries that a node adds to its Merkle trees before it starts serving requests. If the node loads saved trees
     /// instead, every 32 bytes count as one entry.

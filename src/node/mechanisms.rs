@@ -12,7 +12,7 @@ use crate::node::clocks::TimeQuestion;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::forward::{HOPS_MAX, Way};
-use crate::node::coordinate::{Coordinator, list};
+use crate::node::coordinate::{Coordinator, choose, list};
 use crate::node::dissolve;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
@@ -20,7 +20,7 @@ use crate::node::fact::Fact;
 use crate::node::hints::Hints;
 use crate::node::identity;
 use crate::node::listing::ListRange;
-use crate::node::message::{Message, NO_REPLY};
+use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::origin::Origin;
 use crate::node::pace::PATIENCE_MAX;
 use crate::node::repair::Repair;
@@ -104,8 +104,12 @@ impl Mechanisms {
         // Merging hints takes space, and a replica that has too little refuses the write anyway.
         let is_refused =
             matches!(&message, Message::Store { siblings, .. } if replica.store.admit(siblings).is_err());
-        if let Some(key) = message.requested_key().filter(|_| !is_refused) {
-            hints.absorb(key, replica, ctx);
+        if let Some(key) = message.requested_key().filter(|_| !is_refused)
+            && !hints.absorb(key, replica, ctx)
+            && let Message::Fetch { op, .. } = message
+        {
+            ctx.fact(Fact::DamageRefused);
+            return ctx.send(from, Message::Fetched { op, held: Held::Refused });
         }
         match message {
             Message::Forward(forwarding) => coordinator.on_forward(sender, *forwarding, None, replica, ctx),
@@ -243,10 +247,16 @@ impl Mechanisms {
                 self.repair.recount.count(&mut self.replica, ctx);
                 self.hints.find(&mut self.replica, ctx);
             }
+            Timer::Recount => self.repair.recount.round(&mut self.replica, ctx),
+            Timer::Salvage => self.repair.table.salvage(&mut self.replica, ctx),
+            Timer::Probe => choose::probe_untested(ctx),
             Timer::SaveTrees => Recount::save(&mut self.replica, ctx),
             Timer::Transfer => self.repair.resume(&self.replica, ctx),
             Timer::Tombstones => self.repair.sweep.remove(&mut self.replica, ctx),
-            Timer::Op(op) => self.expire(op, ctx),
+            Timer::Op(op) => {
+                ctx.plan_probes();
+                self.expire(op, ctx);
+            }
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
             Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
             Timer::Heartbeat

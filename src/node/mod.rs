@@ -52,6 +52,7 @@ pub mod origin;
 pub mod outbox;
 pub mod outlook;
 pub mod pace;
+pub mod probe_results;
 pub mod queues;
 pub mod relapses;
 pub mod repair;

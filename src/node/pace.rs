@@ -37,6 +37,8 @@ struct NodePace {
     /// The shortest response time so far, which reflects network distance rather than queueing.
     fastest: Option<Duration>,
     straggler: Option<Straggler>,
+    /// The start of the newest request that the node has answered.
+    newest: Instant,
 }
 
 /// The latest evidence of whether a node responds in time. Unlike a node's lag, this evidence never expires.
@@ -68,7 +70,12 @@ impl Punctuality {
 
     /// Returns whether the latest response took longer than `limit`, or a later request has timed out.
     pub fn exceeds(self, limit: Duration) -> bool {
-        self.answered.1 > limit || self.unanswered >= Some(self.answered.0)
+        self.answered.1 > limit || self.has_timed_out()
+    }
+
+    /// Returns whether a request that was sent after the latest response has timed out.
+    pub fn has_timed_out(self) -> bool {
+        self.unanswered >= Some(self.answered.0)
     }
 }
 
@@ -99,6 +106,7 @@ impl Pace {
         let pace = self.nodes.entry(node).or_default();
         pace.latest = Some(Wait { ended: now, took, is_answered: true });
         pace.punctuality.answered = (now, took);
+        pace.newest = pace.newest.max(started);
         pace.fastest = Some(pace.fastest.map_or(took, |fastest| fastest.min(took)));
         pace.straggler.take_if(|straggler| straggler.started <= started);
     }
@@ -192,6 +200,12 @@ impl Pace {
         self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
             wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
         })
+    }
+
+    /// Like [`Pace::is_queued`], for requests that a node answers in order. Replies to resent requests look slow, so a
+    /// hiccup would otherwise pass for a long queue even after the node has answered a later request.
+    pub fn is_in_line(&self, node: NodeId, started: Instant, now: Instant) -> bool {
+        self.is_queued(node, started, now) && self.nodes.get(&node).is_some_and(|pace| pace.newest <= started)
     }
 }
 

@@ -29,6 +29,7 @@ use crate::node::distances::Distances;
 use crate::node::idle_links::IdleLinks;
 use crate::node::lost_forwards::LostForwards;
 use crate::node::pace::{PATIENCE_MAX, Pace};
+use crate::node::probe_results::ProbeResults;
 use crate::node::queues::Queues;
 use crate::node::relapses::Relapses;
 use crate::node::resends::Resends;
@@ -58,6 +59,12 @@ pub fn prompt(timeout: Duration) -> Duration {
     timeout.divided(ROUND_TRIPS + 1)
 }
 
+/// Returns how often a node considers [probing](crate::node::coordinate::choose::probe_untested) the peers that it
+/// doubts. Two probes fit into the time after which a silent peer is overdue.
+pub fn probe_period(timeout: Duration) -> Duration {
+    prompt(timeout).divided(2)
+}
+
 /// The state of a node that has not responded to a request in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absence {
@@ -85,6 +92,7 @@ pub struct Responses {
     silent: SortedMap<NodeId, Silence>,
     /// The latest unanswered probe of each node, and when it was sent.
     probes: SortedMap<NodeId, (OpId, Instant)>,
+    probe_results: ProbeResults,
     /// The new generations that some member may not have heard of, and until when each is remembered.
     unannounced: SortedMap<NodeId, (Generation, Instant)>,
     /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
@@ -98,6 +106,8 @@ struct Silence {
     /// The node's last known generation when it fell silent. Later generations are not considered silent.
     life: Option<Generation>,
     since: Instant,
+    /// When this node last sent the node a request.
+    asked: Instant,
     /// The time until which requests bypass the node.
     retry: Instant,
     /// Whether this generation of the node has announced its shutdown, in which case its last responses do not end the
@@ -127,6 +137,7 @@ impl Default for Responses {
             supplied: SortedMap::new(),
             silent: SortedMap::new(),
             probes: SortedMap::new(),
+            probe_results: ProbeResults::default(),
             unannounced: SortedMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
             usual_sync: Duration::ZERO,
@@ -145,6 +156,7 @@ impl Responses {
         self.supplied.remove(&node);
         self.silent.remove(&node);
         self.probes.remove(&node);
+        self.probe_results.forget(node);
     }
 
     /// Records that generation `life` of `node` has responded to a request of any kind. The response does not end the
@@ -300,6 +312,11 @@ impl Responses {
             .is_some_and(|at| now.since(at) < config.gossip_every.saturating_mul(LATE_ROUNDS))
     }
 
+    /// Returns whether the latest write to `node` has timed out, unless that was long ago.
+    pub fn ignores_writes(&self, node: NodeId, config: &Config, now: Instant) -> bool {
+        self.writes.punctuality(node).has_timed_out() && self.stores_late(node, config, now)
+    }
+
     /// Returns when the unanswered probe of `node` was sent, if there is one.
     pub fn probed(&self, node: NodeId) -> Option<Instant> {
         self.probes.get(&node).map(|&(_, sent)| sent)
@@ -314,6 +331,7 @@ impl Responses {
         let Some(&(_, sent)) = self.probes.get(&node).filter(|probe| probe.0 == op) else { return false };
         self.probes.remove(&node);
         self.reads.note(node, sent, now);
+        self.probe_results.note(node, now.since(sent), self.writes.punctuality(node), now);
         true
     }
 
@@ -342,6 +360,7 @@ impl Responses {
         let new = Silence {
             life,
             since,
+            asked: since,
             retry,
             is_stopping: false,
             is_closed: false,
@@ -355,6 +374,51 @@ impl Responses {
         (silence.retry, silence.is_presumed) = (retry, false);
         silence.reached.take_if(|reached| Some(*reached) == life);
         silence.since
+    }
+
+    /// Records that a request is being sent to `node`.
+    pub fn note_request(&mut self, node: NodeId, now: Instant) {
+        if let Some(silence) = self.silent.get_mut(&node) {
+            silence.asked = now;
+        }
+    }
+
+    /// Returns the nodes that have responded or fallen silent.
+    pub fn known(&self) -> impl Iterator<Item = NodeId> {
+        self.last.keys().copied().chain(self.once_silent().filter(|node| !self.last.contains_key(node)))
+    }
+
+    /// Returns whether `node` is silent or overdue, and a probe could show that it has recovered.
+    pub fn is_worth_probing(
+        &self,
+        node: NodeId,
+        life: Option<Generation>,
+        timeout: Duration,
+        now: Instant,
+    ) -> bool {
+        let is_doubted = match self.is_in_doubt(node, life) {
+            true => self.silent_for(node, life, now).is_some(),
+            false => {
+                self.is_overdue(node, life, timeout, now)
+                    && !self.probe_results.are_slow(node, prompt(timeout))
+            }
+        };
+        is_doubted && !self.probe_results.are_misleading(node, self.writes.punctuality(node), now)
+    }
+
+    /// Returns whether nothing has tested `node` for long enough to justify a probe. The pauses double while the node
+    /// does not even answer gossip.
+    pub fn is_untested(&self, node: NodeId, life: Option<Generation>, config: &Config, now: Instant) -> bool {
+        let least = probe_period(config.consistency.timeout).divided(2);
+        let Some(silence) = self.silence(node, life) else {
+            // A new probe would discard the measurement of one that is merely slow.
+            let is_awaited =
+                self.probed(node).is_some_and(|sent| now.since(sent) < config.consistency.timeout);
+            return !is_awaited && self.last.get(&node).is_none_or(|&last| now.since(last) >= least);
+        };
+        let pause = silence.asked.since(silence.since);
+        let pause = if silence.reached == life { pause.min(config.gossip_every) } else { pause };
+        now.since(silence.asked) >= pause.max(least)
     }
 
     /// Records that the process on `node` has probably exited. Requests bypass the node until `retry`.
@@ -374,6 +438,7 @@ impl Responses {
         let silence = Silence {
             life: Some(life),
             since: now,
+            asked: now,
             retry,
             is_stopping: true,
             is_closed: false,

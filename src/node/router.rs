@@ -164,7 +164,7 @@ impl Node {
                 self.follow(env, layouts::propose);
             }
             Timer::Gossip => {
-                self.cluster.remember(&mut self.at.replica.store, env.disk);
+                self.cluster.remember(&mut self.at.replica.store, env);
                 let asked = self.cluster.gossip_round(&mut self.shared.rng, env.out);
                 self.act(env, |_, ctx| ctx.watch_links(&asked));
             }

@@ -58,6 +58,12 @@ pub enum Timer {
     Transfer,
     /// Remove the next batch of tombstones.
     Tombstones,
+    /// Read the next page of this node's own data for a table repair.
+    Salvage,
+    /// Recompute the next batch of Merkle trees after damage.
+    Recount,
+    /// Check whether the peers that are silent or overdue have recovered.
+    Probe,
     /// An operation has timed out.
     Op(OpId),
     /// An operation has waited longer than usual for other nodes.
@@ -82,7 +88,8 @@ impl Timer {
 
     /// Returns whether the timer starts a step of a [cleanup](crate::node::cleanup) or of computing the Merkle trees.
     fn is_cleanup(self) -> bool {
-        matches!(self, Timer::Surplus | Timer::Expiry | Timer::Tombstones | Timer::Count)
+        use Timer::{Count, Expiry, Recount, Salvage, Surplus, Tombstones};
+        matches!(self, Surplus | Expiry | Tombstones | Count | Salvage | Recount)
     }
 
     /// Returns the interval of a periodic timer.
@@ -142,10 +149,15 @@ impl Timers {
 
     /// Re-arms a periodic timer after it has fired, unless its mechanism has already set a deadline.
     pub fn repeat(&mut self, timer: Timer, config: &Config, now: Instant) {
-        if let Some(period) = timer.period(config)
-            && !self.queue(timer).keys().any(|entry| entry.1 == timer)
-        {
-            self.set(now + period, timer);
+        if let Some(period) = timer.period(config) {
+            self.set_once(now + period, timer);
+        }
+    }
+
+    /// Sets a timer unless it already has a deadline.
+    pub fn set_once(&mut self, at: Instant, timer: Timer) {
+        if !self.queue(timer).keys().any(|entry| entry.1 == timer) {
+            self.set(at, timer);
         }
     }
 

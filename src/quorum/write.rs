@@ -129,6 +129,11 @@ impl WriteTally {
         self.counting
     }
 
+    /// Returns whether a replica that has lost its earlier data has acknowledged the write.
+    pub fn has_new_disk(&self) -> bool {
+        self.held & !self.intact != 0
+    }
+
     /// Returns whether any demand is for replicas that remember their earlier data.
     pub fn needs_intact_replicas(&self) -> bool {
         !self.counting.sloppy || self.demands.iter().any(|demand| demand.knob == Knob::Pw)

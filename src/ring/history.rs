@@ -101,11 +101,16 @@ impl History {
 
     /// Returns whether a layout has been forced since the same cluster's history was `earlier`.
     pub fn is_forced_since(&self, earlier: &History) -> bool {
-        let (own, other) = (self.id(), earlier.id());
+        earlier.precedes_force(self.id())
+    }
+
+    /// Returns whether a layout of this cluster has been forced between this history and the layout `later`.
+    pub fn precedes_force(&self, later: LayoutId) -> bool {
+        let own = self.id();
         // Ordinary changes pass a multiple of `ERA` too, but in small steps.
-        own.founding == other.founding
-            && own.version / ERA > other.version / ERA
-            && own.version - other.version >= ERA / 2
+        later.founding == own.founding
+            && later.version / ERA > own.version / ERA
+            && later.version - own.version >= ERA / 2
     }
 
     /// Returns how many more layouts the members can agree on before older ones must be retired.

@@ -91,7 +91,7 @@ pub enum RepairError {
     Outdated,
     /// An entry is outside the suspect ranges.
     Outside,
-    /// An older table that covers these ranges is also damaged. Repair that table first.
+    /// An older table that overlaps this one is also damaged. Repair that table first.
     Deeper,
     /// The engine is poisoned or closed.
     Poisoned,

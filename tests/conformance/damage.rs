@@ -53,10 +53,7 @@ fn repair_all(store: &mut Store<SimDisk>, history: &History) {
     for _ in 0..100 {
         let suspects = store.engine.suspects(&mut store.disk);
         let Some(suspect) = suspects.first() else { return };
-        match store.engine.repair(suspect, &entries(&model, suspect), &mut store.disk) {
-            Ok(()) | Err(RepairError::Deeper) => {}
-            Err(error) => panic!("{error}"),
-        }
+        store.engine.repair(suspect, &entries(&model, suspect), &mut store.disk).expect("it is the deepest");
         store.pump().expect("the disk works");
     }
     panic!("suspect tables remain after repair: {:?}", store.engine.suspects(&mut store.disk));
@@ -282,6 +279,8 @@ fn damage_that_a_repair_finds_in_an_older_table_is_repaired_first() {
     assert!(store.disk.flip_bit(older, 100));
     let suspects = store.engine.suspects(&mut store.disk);
     let [newer] = &suspects[..] else { panic!("{suspects:?}") };
+    store.engine.repair(newer, &[], &mut store.disk).expect("the other damage is still unknown");
+    store.pump().expect("the disk works");
     assert_matches!(store.engine.repair(newer, &[], &mut store.disk), Err(RepairError::Deeper));
     assert_eq!(store.engine.suspects(&mut store.disk)[0].table, older.number);
     repair_all(&mut store, &history);

@@ -277,7 +277,8 @@ fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary()
     let lost = [1, 2, 3].map(|node| unknown(&mut table, node));
     assert!(lost.iter().all(|keys| !keys.is_empty()));
     table.advance(Duration::from_secs(10));
-    assert_eq!([1, 2, 3].map(|node| unknown(&mut table, node)), lost);
+    // A flush may have moved further keys to an unreadable table.
+    assert!((1..).zip(&lost).all(|(node, keys)| unknown(&mut table, node).is_superset(keys)));
     assert!(table.count(Fact::RefetchRepeated) > 0 && table.count(Fact::DamageRepaired) == 0);
     for node in [1, 2, 3] {
         table.disks.get_mut(&node).expect("a disk").end_fault(0);

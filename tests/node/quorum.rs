@@ -263,8 +263,7 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     table.advance(Duration::from_secs(5));
     table.delivered.clear();
     assert!((0..3).all(|_| outcome(&mut table)));
-    // While forwarding the first of these writes, the node also checks whether `near` has recovered.
-    assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` should be preferred again");
+    assert_eq!(asked(&table), [near; 3], "a probe should have shown that `near` has recovered");
 }
 
 #[test]

@@ -43,8 +43,9 @@ fn every_seed_generates_a_valid_lifecycle_and_a_valid_drill() {
 }
 
 #[test]
-fn every_seed_generates_a_valid_trial() {
-    for text in (0..100).map(|seed| drawn("draw = 'trial'", seed)) {
+fn every_seed_generates_a_valid_trial_and_a_valid_volley() {
+    for text in (0..100).flat_map(|seed| ["draw = 'trial'", "draw = 'volley'"].map(|file| drawn(file, seed)))
+    {
         assert_eq!(Scenario::read(&text, "drawn").err().map(|it| it.render("drawn", &text)), None);
     }
     assert!(draw("draw = 'trial'\n[cluster]\nnodes = 3", 1).is_err());

@@ -15,6 +15,7 @@ pub mod force;
 pub mod founder;
 pub mod notes;
 pub mod plan;
+mod records;
 pub mod scaling;
 pub mod seed;
 pub mod testimony;
@@ -98,6 +99,8 @@ pub struct Cluster {
     met: SortedMap<NodeId, Card>,
     /// The table under repair, for which the notes have been written again.
     repaired: Option<FileName>,
+    /// Whether damage may have hidden stored descriptions or marks at startup.
+    lacks_records: bool,
     /// Whether this node has restarted with a layout and has not gossiped yet.
     is_returning: bool,
 }
@@ -161,6 +164,7 @@ impl Cluster {
             scaling: Scaling::default(),
             met: SortedMap::new(),
             repaired: None,
+            lacks_records: false,
             links: Links::default(),
             departed: Departed::default(),
         };
@@ -172,6 +176,7 @@ impl Cluster {
             cluster.founder.await_layout(env.now.mono);
         }
         cluster.met.clear();
+        cluster.lacks_records = store.engine.is_damaged();
         cluster.publish(Standing::default(), config);
         cluster
     }
@@ -196,31 +201,6 @@ impl Cluster {
         self.layout_heard
     }
 
-    /// Persists what this node has learned about other nodes. Called in every gossip round.
-    pub fn remember(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        self.witness.round(store, disk);
-        if self.placement.is_some() {
-            self.remember_members(store, disk);
-        }
-    }
-
-    /// Follows the log at the end of a step. When the repair of a `table` begins, writes the notes about this node and
-    /// the others again, because the repair drops those in damaged blocks. Reading them would not tell which ones these
-    /// are: the cache may still hold an intact copy of a block.
-    pub fn follow(&mut self, table: Option<FileName>, store: &mut Store, disk: &mut dyn Disk) {
-        if core::mem::replace(&mut self.repaired, table) != table && table.is_some() {
-            self.witness.precede_repair(store, disk);
-            self.met.extend(self.view.members().into_iter().map(|(card, _)| (card.node, card.clone())));
-            self.remember_members(store, disk);
-        }
-        self.witness.follow(store, disk);
-    }
-
-    /// Writes the descriptions of new or restarted members to the log.
-    pub fn remember_members(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        self.met.retain(|_, card| !acquaintances::save(card, store, disk));
-    }
-
     /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
     /// `hints_for`, the nodes for which this node keeps hints.
     pub fn beat(&mut self, hints_for: Vec<NodeId>, shared: &mut Shared, env: &mut Env) {
@@ -231,6 +211,12 @@ impl Cluster {
         self.view.backlog = is_backlogged.then_some(env.waited);
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
+        // If the only holder of a layout dies, an ordinary version is decided again, but a forced one is not.
+        if self.notes.history.as_ref().is_some_and(|history| history.precedes_force(self.layout_heard))
+            && self.reporter.is_none_or(|node| self.view.is_down(node))
+        {
+            self.layout_heard = self.layout();
+        }
     }
 
     /// Forgets the nodes that have been silent and outside the layouts for a long time.

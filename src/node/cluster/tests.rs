@@ -347,16 +347,3 @@ fn a_new_node_replaces_a_member_only_once_it_is_suspected_whatever_their_ids() {
         assert!(next.nodes().eq([1, new].map(NodeId)) && next.lost() == [NodeId(old)], "{next:?}");
     }
 }
-
-#[test]
-fn the_record_of_runs_is_written_again_before_a_table_repair_can_drop_it() {
-    use crate::node::replica::keyspace::RUNS;
-    let mut bench = Bench::new(3);
-    let mut cluster = founder(&mut bench, 1);
-    let (store, disk) = (&mut bench.replica.store, &mut bench.disk);
-    store.engine.put(RUNS, None, disk).expect("the disk is healthy");
-    for table in [None, Some(FileName::new(crate::disk::FileKind::Table, 7))] {
-        cluster.follow(table, store, disk);
-        assert_eq!(store.engine.get(RUNS, disk).expect("the disk is healthy").is_some(), table.is_some());
-    }
-}

@@ -92,39 +92,56 @@ pub fn stored_mark(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Opti
 /// it; or whether it has already seen the generation that is now beginning. Someone has then mixed files.
 pub fn is_foreign(identity: &Identity, store: &mut Store, disk: &mut dyn Disk) -> bool {
     let Ok(runs) = store.note::<Runs>(keyspace::RUNS, disk) else { return false };
-    match runs.starts.last().filter(|_| runs.birth == identity.birth) {
+    let owner = store.note::<Option<u64>>(keyspace::OWNER, disk).unwrap_or_default();
+    let is_own = runs.birth == identity.birth && owner.is_none_or(|birth| birth == identity.birth);
+    match runs.starts.last().filter(|_| is_own) {
         Some(last) => last.generation.count >= identity.generation.count,
         None => identity.loss().is_none(),
     }
 }
 
+/// Logs a note even while the store rejects writes.
+fn force_note(engine_key: &[u8], note: &impl Encode, store: &mut Store) {
+    let mut value = Vec::new();
+    keyspace::encode_value(note, &mut value);
+    store.engine.add_to_frame(engine_key, Some(&value));
+}
+
 impl Witness {
-    /// Records the start of a generation in a newly opened store. Loads the marks of the nodes for which `is_member`
-    /// returns true, and deletes the rest.
+    /// Records the start of a generation in a newly opened store, and [loads the marks](Witness::load_marks).
     pub fn open(
         identity: &Identity,
         is_member: impl Fn(NodeId) -> bool,
         store: &mut Store,
         disk: &mut dyn Disk,
     ) -> Witness {
-        let runs = store.note::<Runs>(keyspace::RUNS, disk);
-        let mut runs = runs.unwrap_or_default();
+        let mut runs = store.note::<Runs>(keyspace::RUNS, disk).unwrap_or_default();
         let start = Mark { generation: identity.generation, position: store.appended() };
         let blind_start = runs.starts.is_empty().then_some(start);
         runs.begin(identity, store.appended());
-        let ((from, to), mut marks) = (keyspace::marks_range(), SortedMap::new());
-        let _optional = store.scan_with(OnDamage::Fail, &from, &to, disk, |_, value| {
-            marks.extend(keyspace::decode_value::<(NodeId, Mark)>(value).ok());
-            true
-        });
-        for node in marks.remove_if(|&node, _| !is_member(node)) {
-            let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
-        }
-        let (recorded, reached, checked, cleared, unsaved, waited) = Default::default();
+        let (recorded, reached, checked, marks, cleared, unsaved, waited) = Default::default();
         let mut witness =
             Witness { runs, blind_start, recorded, reached, checked, marks, cleared, unsaved, waited };
+        witness.load_marks(is_member, store, disk);
         witness.record_start(store, disk);
         witness
+    }
+
+    /// Loads the readable marks of the nodes for which `is_member` returns true, and deletes the rest. A mark that is
+    /// already in memory takes precedence.
+    pub fn load_marks(&mut self, is_member: impl Fn(NodeId) -> bool, store: &mut Store, disk: &mut dyn Disk) {
+        let ((from, to), mut stored) = (keyspace::marks_range(), Vec::new());
+        let _optional = store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, value| {
+            stored.extend(keyspace::decode_value::<(NodeId, Mark)>(value).ok());
+            true
+        });
+        for (node, mark) in stored {
+            if is_member(node) {
+                self.marks.entry(node).or_insert(mark);
+            } else {
+                let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
+            }
+        }
     }
 
     /// Records that this node has begun a new generation after a loss.
@@ -137,12 +154,20 @@ impl Witness {
     /// Logs a new birth even on a full disk. A rebuild can end there, after which the store would look
     /// [foreign](is_foreign).
     fn record_start(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        self.record(store, disk);
-        if self.recorded.is_none() && self.runs.starts.len() == 1 {
-            let mut note = Vec::new();
-            keyspace::encode_value(&self.runs, &mut note);
-            store.engine.add_to_frame(keyspace::RUNS, Some(&note));
+        let owner = Some(self.runs.birth);
+        if store.note(keyspace::OWNER, disk).is_ok_and(|stored: Option<u64>| stored != owner) || self.is_new()
+        {
+            force_note(keyspace::OWNER, &owner, store);
         }
+        self.record(store, disk);
+        if self.recorded.is_none() && self.is_new() {
+            force_note(keyspace::RUNS, &self.runs, store);
+        }
+    }
+
+    /// Returns whether this is the first generation since the disk's birth.
+    fn is_new(&self) -> bool {
+        self.runs.starts.len() == 1
     }
 
     fn record(&mut self, store: &mut Store, disk: &mut dyn Disk) {
@@ -217,11 +242,9 @@ impl Witness {
         }
     }
 
-    /// Writes all notes again, because a table repair may drop them.
-    pub fn precede_repair(&mut self, store: &mut Store, disk: &mut dyn Disk) {
-        if store.engine.is_full() || store.write(keyspace::RUNS, &self.runs, disk).is_err() {
-            self.recorded = None;
-        }
+    /// Writes the owner and all marks again, because a table repair may drop them.
+    pub fn precede_repair(&mut self, store: &mut Store) {
+        force_note(keyspace::OWNER, &Some(self.runs.birth), store);
         self.unsaved.extend(self.marks.keys().copied());
     }
 
@@ -257,6 +280,16 @@ mod tests {
             "these ran on another copy of the disk"
         );
         assert!(!runs.lack(mark(2, 0, 99)), "nothing is known about a forgotten generation");
+    }
+
+    #[test]
+    fn tables_from_another_disk_are_foreign_even_beside_the_own_log() {
+        let Bench { shared, mut replica, mut disk, .. } = Bench::new(3);
+        Witness::open(&shared.identity, |_| true, &mut replica.store, &mut disk);
+        let next = Identity { generation: Generation::nth(2), ..shared.identity };
+        assert!(!is_foreign(&next, &mut replica.store, &mut disk));
+        force_note(keyspace::OWNER, &Some(next.birth + 1), &mut replica.store);
+        assert!(is_foreign(&next, &mut replica.store, &mut disk));
     }
 
     #[test]

@@ -8,6 +8,8 @@
 //! Most requests can safely double as probes, because they also go to other nodes. A forwarded write cannot, so a node
 //! that has been avoided is probed with a `Fetch`.
 
+use alloc::vec::Vec;
+
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
@@ -238,6 +240,26 @@ fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Opti
         }
     }
     None
+}
+
+/// Probes the members that are silent or overdue, unless requests still test them. On a quiet cluster, one hiccup would
+/// otherwise count as an outage until the next request, which would neither go to the replicas nor wait for them.
+pub fn probe_untested(ctx: &mut Context) {
+    let (timeout, now) = (ctx.config.consistency.timeout, ctx.now.mono);
+    let is_doubted = |&node: &NodeId| {
+        ctx.responses.is_worth_probing(node, ctx.view.generation(node), timeout, now)
+            && node != ctx.me()
+            && ctx.usable(node)
+            && ctx.placement.is_some_and(|placement| placement.member(node).is_some())
+    };
+    for node in Vec::from_iter(ctx.responses.known().filter(is_doubted)) {
+        ctx.plan_probes();
+        if ctx.responses.is_untested(node, ctx.view.generation(node), ctx.config, now) {
+            ctx.fact(Fact::PeerProbed);
+            // Every node answers for any key, if only to say that it has no hints.
+            probe(node, &Bytes::from("probe"), ctx);
+        }
+    }
 }
 
 /// Sends a probe, unless this step has already sent one.

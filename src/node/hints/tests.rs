@@ -334,6 +334,17 @@ fn an_unreadable_hint_is_neither_listed_nor_reported_as_absent() {
 }
 
 #[test]
+fn a_replica_notices_that_its_own_hint_is_unreadable() {
+    let mut bench = Bench::new(5);
+    let (mut hints, key) = (hints(&mut bench), bench.key(true));
+    keep(&mut hints, &mut bench, NodeId(77), &key);
+    let table = bench.restart_without_table();
+    assert!(!bench.act(|replica, ctx| hints.absorb(&key, replica, ctx)));
+    bench.return_table(table);
+    assert!(bench.act(|replica, ctx| hints.absorb(&key, replica, ctx)));
+}
+
+#[test]
 fn a_rerouted_hint_stays_until_every_recipient_has_stored_it() {
     let mut bench = Bench::new(5);
     let (mut hints, key) = (hints(&mut bench), bench.key(false));

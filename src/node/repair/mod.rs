@@ -341,14 +341,16 @@ impl Repair {
     ) -> Option<Exchange> {
         let bytes = self.sent_pages.room(to, &part, ctx)?.min(ctx.config.limits.refetch_bytes);
         let mut content = self.gather(part, bytes, shared, replica, ctx)?;
+        let has_read_errors = content.may_pass && !content.unknown.is_empty();
         list_missing(&mut content, replica, ctx);
         let layout = ctx.placement?.id().number();
-        if replica.store.floor.series() == 0 {
+        if replica.store.floor.series() == 0 && !has_read_errors {
             return Some(Exchange::Content { layout, content });
         }
         let mut slots = SlotSet::default();
         content.covered().slots().filter(|&slot| shared(slot)).for_each(|slot| slots.insert(slot));
-        let floor = swept::claim(&content, slots.clone(), &slots, &replica.store.floor);
+        let mut floor = swept::claim(&content, slots.clone(), &slots, &replica.store.floor);
+        floor.has_read_errors = has_read_errors;
         Some(Exchange::ContentWithFloor { layout, content, floor })
     }
 
@@ -506,7 +508,8 @@ mod tests {
         let sender = Sender { node: NodeId(2), generation, layout, version: VERSION };
         bench.act(|replica, ctx| repair.on_exchange(sender, None, question, replica, ctx));
         let [(_, Message::Exchange(reply))] = &bench.sent()[..] else { panic!("expected one reply") };
-        let Exchange::Content { content, .. } = &**reply else { panic!("{reply:?}") };
+        let Exchange::ContentWithFloor { content, floor, .. } = &**reply else { panic!("{reply:?}") };
+        assert!(floor.has_read_errors);
         let is_unknown = |slot| content.unknown.iter().any(|part| part.touches(Slot(slot)));
         assert!(is_unknown(slot.0 + 1), "the reply must list the slot that is still missing: {content:?}");
         assert!(is_unknown(slot.0), "the reply must list the damaged slot: {content:?}");

@@ -49,11 +49,19 @@ impl Recount {
         while self.slots.contains(&Slot(last.0 + 1)) {
             last.0 += 1;
         }
+        let entries = ctx.config.limits.recount_entries;
+        let range = (keyspace::slot_range(first).0, keyspace::slot_range(last).1);
+        if !prefetch::range(range, prefetch::data_size(entries), &mut replica.store, ctx.disk) {
+            return cleanup::wait_for_disk(Timer::Recount, ctx);
+        }
         // On error, the trees are left incomplete. A later round recomputes them once the disk is readable.
-        if let Ok(left) = replica.store.recount((first, last), ctx.config.limits.recount_entries, ctx.disk) {
+        if let Ok(left) = replica.store.recount((first, last), entries, ctx.disk) {
             ctx.out.facts.extend(left.is_some().then_some(Fact::RecountContinued));
             let end = left.unwrap_or(Slot(last.0 + 1));
             self.slots.retain(|slot| *slot >= end);
+            if !self.slots.is_empty() {
+                cleanup::resume_later(Timer::Recount, Duration::ZERO, 0, replica, ctx);
+            }
         }
         // The scan may have found more damage, so the list of damaged tables is checked again.
         self.compare(replica, ctx);

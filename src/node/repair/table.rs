@@ -31,9 +31,10 @@
 //! - **A node that is rebuilding a lost disk** does not wait for a slot that it has yet to rebuild, because the rebuild
 //!   will fetch that slot again. The rebuild cannot store a damaged key, so two such nodes would wait for each other.
 //!
-//! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
-//! cannot serve the damaged keys. If one source gains some affected slots and gives up others in a change that ends
-//! during the repair, the repair can miss a write that has just moved, until Merkle repair delivers it.
+//! Limitations: the repair also drops intact hints in older tables, unless the damaged table's filter rules them out.
+//! The node repairs one table at a time. While another replica of the affected slots is down, this node cannot serve
+//! the damaged keys. If one source gains some affected slots and gives up others in a change that ends during the
+//! repair, the repair can miss a write that has just moved, until Merkle repair delivers it.
 
 use alloc::vec::Vec;
 
@@ -43,21 +44,23 @@ use crate::base::sorted::SortedSet;
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::disk::{FileKind, FileName};
+use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-
 use crate::node::repair::damage_age::{DamageAge, READ_ERRORS_PASS};
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::swept::Absences;
 use crate::node::replica::{Replica, fence, keyspace, pages};
+use crate::node::restoring::is_rebuilding;
+use crate::node::timer::Timer;
 use crate::repair::exchange::Exchange;
 use crate::repair::page_floor::PageFloor;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 use crate::ring::token::slot_of;
-use crate::storage::{Position, RepairError, Suspect};
+use crate::storage::{Position, RepairError, ScanSize, Suspect};
 
 /// The table repair in progress, if any.
 #[derive(Clone, Debug, Default, Hash)]
@@ -86,11 +89,15 @@ struct TableRepairTask {
     oldest: u32,
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
+    /// Whether that scan has begun. It then has its own timer.
+    is_salvaging: bool,
     refetch: Refetch,
     /// The sources that fetch an affected slot. They come after the others. Otherwise, such a source could answer
     /// before it has the slot's data, and the old replica could answer after it has given up the slot.
     fetchers: SortedSet<NodeId>,
     absences: Absences,
+    /// Whether a source has reported read errors.
+    has_met_errors: bool,
     /// The log position of the [`fence`] once it has been raised for this repair.
     fenced: Option<Position>,
 }
@@ -157,7 +164,7 @@ impl TableRepair {
         let (now, patience) = (ctx.now.mono, Duration::from_millis(ctx.config.limits.read_errors_millis));
         let is_recent = self.source_errors.is_some_and(|(_, lasted, _)| lasted < patience);
         let is_patient = self.age.of(job.suspect.table, now) < READ_ERRORS_PASS;
-        is_recent && job.unknown_slots(replica, ctx).next().is_some()
+        job.has_met_errors && is_recent && job.unknown_slots(replica, ctx).next().is_some()
             || is_patient && self.may_pass && job.may_hold_last_copy(ctx)
     }
 
@@ -203,8 +210,12 @@ impl TableRepair {
     pub fn on_content(&mut self, from: NodeId, mut content: Content, floor: PageFloor, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return };
         content.entries.retain(|(key, _)| may_have_had(&job.suspect, key));
+        // A rebuilding source reports its missing slots like read errors, but they hide no copy.
+        let is_incomplete =
+            !floor.has_read_errors && ctx.placement.is_some_and(|it| is_rebuilding(from, it, ctx.view));
         job.absences.note(&content, floor);
-        if content.may_pass && !content.unknown.is_empty() {
+        if content.may_pass && !content.unknown.is_empty() && !is_incomplete {
+            job.has_met_errors = true;
             let (table, now) = (job.suspect.table, ctx.now.mono);
             let (_, lasted, last) =
                 self.source_errors.filter(|it| it.0 == table).unwrap_or((table, Duration::ZERO, now));
@@ -238,8 +249,10 @@ impl TableRepair {
             ctx.fact(Fact::DamageRepaired);
             return;
         }
-        if replica.store.engine.is_rewriting() || job.refetch.found().is_none() || !job.add_own(replica, ctx)
-        {
+        if job.refetch.found().is_some() && !core::mem::replace(&mut job.is_salvaging, true) {
+            job.salvage(replica, ctx);
+        }
+        if replica.store.engine.is_rewriting() || job.refetch.found().is_none() || !job.unread.is_empty() {
             return;
         }
         let is_waiting = self.task.as_ref().is_some_and(|job| self.outwaits_errors(job, replica, ctx));
@@ -291,6 +304,11 @@ impl TableRepair {
                 ctx.fact(Fact::RepairRestarted);
             }
         }
+    }
+
+    /// Continues the scan of this node's own data.
+    pub fn salvage(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        self.task.iter_mut().filter(|job| job.is_salvaging).for_each(|job| job.salvage(replica, ctx));
     }
 
     /// Returns whether the rewrite depends on a new life, which must then be recorded even if the disk is full.
@@ -366,9 +384,11 @@ impl TableRepairTask {
             layout: placement.id().number(),
             oldest: placement.history().versions().1,
             unread: parts,
+            is_salvaging: false,
             refetch,
             fetchers,
             absences: Absences::default(),
+            has_met_errors: false,
             fenced: None,
         })
     }
@@ -430,9 +450,11 @@ impl TableRepairTask {
             lost.insert(slot);
             complete.extend(completeness.is_readable(slot, ctx.identity).then_some(slot));
         }
-        lost.is_empty()
-            || store.withdraw_floor(&lost, ctx.disk).is_ok()
-                && (complete.is_empty() || completeness.doubt(&complete, store, ctx).is_ok())
+        let is_withdrawn = lost.is_empty() || store.withdraw_floor(&lost, ctx.disk).is_ok();
+        if is_withdrawn {
+            completeness.doubt_omitted(&complete, store, ctx);
+        }
+        is_withdrawn
     }
 
     /// Returns the slots that this node needs from a source with read errors. The rebuild of a lost disk will fetch the
@@ -459,13 +481,18 @@ impl TableRepairTask {
     }
 
     /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's
-    /// other tables, which the new table will shadow, and may never have reached the other replicas. Returns whether
-    /// all pages have been added. Each step adds only one page so that a large range does not stall clients.
-    fn add_own(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
-        let Some(part) = self.unread.last().cloned() else { return true };
-        let to = part.to.clone();
-        let gathered = pages::gather(&mut replica.store, part, &|_| true, &ctx.config.limits, ctx.disk);
-        let Ok(content) = gathered else { return false };
+    /// other tables, which the new table will shadow, and may never have reached the other replicas. The range can span
+    /// most of the store, so the scan proceeds like a [cleanup].
+    fn salvage(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let Some(part) = self.unread.last().cloned().filter(|_| !self.refetch.is_too_large()) else { return };
+        let (to, limits) = (part.to.clone(), &ctx.config.limits);
+        let size = ScanSize { entries: limits.refetch_entries, bytes: limits.refetch_bytes };
+        if !pages::prefetch_page(&mut replica.store, &part, &|_| true, size, ctx.disk) {
+            return cleanup::wait_for_disk(Timer::Salvage, ctx);
+        }
+        let Ok(content) = pages::gather(&mut replica.store, part, &|_| true, limits, ctx.disk) else {
+            return cleanup::resume_slowly(Timer::Salvage, ctx);
+        };
         for (key, siblings) in content.entries.into_iter().filter(|(key, _)| may_have_had(&self.suspect, key))
         {
             self.refetch.add(key, &siblings);
@@ -473,7 +500,9 @@ impl TableRepairTask {
         ctx.out.facts.extend(self.refetch.is_too_large().then_some(Fact::DamageTooLarge));
         self.unread.pop();
         self.unread.extend(content.next.map(|from| Part { from, to }));
-        self.unread.is_empty()
+        if !self.unread.is_empty() {
+            cleanup::resume_later(Timer::Salvage, Duration::ZERO, 0, replica, ctx);
+        }
     }
 
     /// Returns the replacements for the damaged entries, or `None` if the repair cannot be completed yet.
@@ -496,6 +525,7 @@ impl TableRepairTask {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::Generation;
     use crate::node::identity::Memory;
     use crate::node::replica::floor::Floor;
     use crate::node::testing::{Bench, written};
@@ -503,11 +533,20 @@ mod tests {
 
     #[test]
     fn a_rebuilding_node_withdraws_its_floor_from_the_slots_that_no_source_can_supply() {
+        check_withdrawal(Memory::Less { since: Generation::nth(1) });
+    }
+
+    #[test]
+    fn a_complete_node_withdraws_its_floor_from_the_slots_that_no_source_can_supply() {
+        check_withdrawal(Memory::Whole);
+    }
+
+    fn check_withdrawal(memory: Memory) {
         let mut bench = Bench::new(3);
         let key = bench.key(true);
         bench.act(|replica, ctx| replica.merge(&key, &written("value"), ctx)).expect("the disk works");
         bench.restart_without_table();
-        bench.shared.identity.memory = Memory::Less { since: bench.shared.identity.generation };
+        bench.shared.identity.memory = memory;
         bench.replica.store.floor = Floor::new(2, [Slot(7), Slot(8)].into_iter());
         let part = |to| Part { from: (Slot(7), Bytes::default()), to: (Slot(to), Bytes::default()) };
         let mut refetch = Refetch::new([part(9)].into(), [NodeId(2), NodeId(3)].into(), 1);

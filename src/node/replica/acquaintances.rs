@@ -14,11 +14,11 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
 use crate::storage::OnDamage;
 
-/// Loads the stored descriptions of the nodes for which `is_member` returns true, and deletes the rest.
+/// Loads the readable descriptions of the nodes for which `is_member` returns true, and deletes the rest.
 pub fn load(store: &mut Store, is_member: impl Fn(NodeId) -> bool, disk: &mut dyn Disk) -> Vec<Card> {
     let (from, to) = keyspace::members_range();
     let (mut known, mut gone) = (Vec::new(), Vec::new());
-    let scanned = store.scan_with(OnDamage::Fail, &from, &to, disk, |engine_key, value| {
+    let scanned = store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |engine_key, value| {
         match keyspace::decode_value::<Card>(value) {
             Ok(card) if card.is_valid() && is_member(card.node) => known.push(card),
             _ => gone.push(engine_key.to_vec()),

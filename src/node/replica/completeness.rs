@@ -51,7 +51,7 @@ struct Unproven {
 }
 
 impl Unproven {
-    /// Returns the safe substitute for an unreadable record.
+    /// Returns the safe substitute for a record that could not be written.
     fn all(series: u32) -> Unproven {
         let mut slots = SlotSet::default();
         slots.insert_run(0..SLOTS);
@@ -104,10 +104,8 @@ impl Completeness {
             received: note.filter(is_current).map_or_default(|note| note.received),
             recorded: Position::default(),
             whole: store.note(keyspace::WHOLE, disk).ok(),
-            unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_else(|_| {
-                // Every log carries the record if there is one, so corrupt tables cannot hide it.
-                if store.engine.may_pass(disk) { Unproven::all(identity.series) } else { Unproven::default() }
-            }),
+            // Every log carries the record if there is one, so an unreadable table cannot hide it.
+            unproven: store.note(keyspace::UNPROVEN, disk).unwrap_or_default(),
         }
     }
 
@@ -166,7 +164,13 @@ impl Completeness {
             self.complete_slots(series, ctx).partition(|&slot| store.floor.of(slot) > 0);
         let vouched = self.vouched_slots(&store.floor, |slot| self.is_kept_since_note(slot, ctx), ctx);
         store.floor.place(recorded.into_iter().chain(vouched));
-        if !omitted.is_empty() && self.doubt(&omitted, store, ctx).is_err() {
+        self.doubt_omitted(&omitted, store, ctx);
+    }
+
+    /// Like [`Completeness::doubt`], for slots that the floor's record omits. It does not matter if the log rejects the
+    /// doubt, because [`Completeness::restore_floor`] derives it from that record again.
+    pub fn doubt_omitted(&mut self, slots: &[Slot], store: &mut Store, ctx: &mut Context) {
+        if !slots.is_empty() && self.doubt(slots, store, ctx).is_err() {
             self.unproven = Unproven::all(ctx.identity.series);
         }
     }

@@ -44,8 +44,13 @@ pub const UNPROVEN: &[u8] = &[NOTE, b'u', b'n', b'p', b'r', b'o', b'v', b'e', b'
 
 /// The engine keys of the notes that no other replica can restore. Every log carries them, because damage to a table
 /// could destroy them for good. A damaged log, by contrast, makes the node refetch all its data.
-pub const IRREPLACEABLE: [&[u8]; 8] =
-    [FLOOR, COMPARED, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS];
+pub const IRREPLACEABLE: [&[u8]; 11] =
+    [FLOOR, COMPARED, SWEPT_SERIES, SWEPT_BALLOT, FENCE, UNPROVEN, WHOLE, LEAVERS, SENT, RUNS, SERIES];
+
+/// The engine key of the note holding the birth of the disk that has last used the store. Logs do not carry it, so that
+/// it also reveals tables from another disk.
+pub const OWNER: &[u8] = &[NOTE, b'o', b'w', b'n', b'e', b'r'];
+
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 

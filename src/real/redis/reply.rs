@@ -216,8 +216,8 @@ pub fn error(outcome: &Outcome) -> String {
         Outcome::Rejected(Rejection::Overloaded) => format!("OVERLOADED {}", Rejection::Overloaded),
         Outcome::Rejected(rejection @ Rejection::Timeout { answers, needed, .. }) if answers < needed => {
             format!(
-                "REJECTED {rejection}; the other replicas may be slow or down, or have damaged data or full disks: \
-                 see `kvnode cluster status`"
+                "REJECTED {rejection}; the other replicas may be slow, down or rebuilding, or have damaged data or \
+                 full disks: see `kvnode cluster status`"
             )
         }
         Outcome::Rejected(rejection) => format!("REJECTED {rejection}"),

@@ -22,7 +22,7 @@ use crate::sim::world::addresses::Addressing;
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(
     untagged,
-    expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\", \"trial\" or \"all\""
+    expecting = "expected true, false, \"siege\", \"lifecycle\", \"drill\", \"trial\", \"volley\" or \"all\""
 )]
 pub(super) enum Draw {
     Any(bool),
@@ -37,6 +37,7 @@ pub(super) enum Family {
     Lifecycle,
     Drill,
     Trial,
+    Volley,
     Casualty,
     Mixup,
     All,

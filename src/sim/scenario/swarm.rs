@@ -33,6 +33,8 @@ mod standoff;
 mod storm;
 mod trial;
 pub mod variation;
+mod vocabulary;
+mod volley;
 
 use std::string::String;
 
@@ -51,6 +53,8 @@ const LIFECYCLE: &str = "lifecycle";
 const DRILL: &str = "drill";
 /// The value of `draw` that selects [trials](trial).
 const TRIAL: &str = "trial";
+/// The value of `draw` that selects [volleys](volley).
+const VOLLEY: &str = "volley";
 /// The value of `draw` that selects worlds of any kind that end with a [casualty].
 const CASUALTY: &str = "casualty";
 /// The value of `draw` that selects ordinary worlds and lifecycles with [mix-ups](mixups).
@@ -68,6 +72,7 @@ pub fn is_drawn(text: &str) -> bool {
         LIFECYCLE.into(),
         DRILL.into(),
         TRIAL.into(),
+        VOLLEY.into(),
         CASUALTY.into(),
         MIXUP.into(),
         ALL.into(),
@@ -115,7 +120,7 @@ fn draw_kind(mut draft: Draft, kind: Option<Value>, has_casualty: bool) -> Resul
     // A node that has moved stays out for a few seconds, which these kinds of world do not allow for.
     cluster::draw_identities(
         &mut draft,
-        [SIEGE, STANDOFF, DRILL, TRIAL].iter().all(|&name| kind != Some(name.into())),
+        [SIEGE, STANDOFF, DRILL, TRIAL, VOLLEY].iter().all(|&name| kind != Some(name.into())),
     );
     if kind == Some(SIEGE.into()) {
         return draw_siege(draft, has_clients);
@@ -134,6 +139,9 @@ fn draw_kind(mut draft: Draft, kind: Option<Value>, has_casualty: bool) -> Resul
     }
     if kind == Some(TRIAL.into()) {
         return trial::draw(&mut draft, has_casualty).map(|()| draft);
+    }
+    if kind == Some(VOLLEY.into()) {
+        return volley::draw(&mut draft).map(|()| draft);
     }
     let is_storm = storm::is_storm(&draft);
     if is_storm {
@@ -176,9 +184,12 @@ fn is_free(draft: &Draft) -> bool {
 
 fn choose_kind(draft: &Draft) -> Option<Value> {
     let is_free = is_free(draft);
-    // The parts of a drill or a trial are tuned to each other, so the file's settings would defeat them.
+    // The parts of these worlds are tuned to each other, so the file's settings would defeat them.
     if is_free && (trial::is_sloppy(draft) || trial::is_regional(draft)) {
         return Some(TRIAL.into());
+    }
+    if is_free && draws::percent(&mut draft.stream("draw", VOLLEY, 0), 12) {
+        return Some(VOLLEY.into());
     }
     if is_free && draws::percent(&mut draft.stream("draw", "drill", 0), 25) {
         return Some(DRILL.into());

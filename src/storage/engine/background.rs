@@ -421,6 +421,10 @@ impl Engine {
             Err(JobError::Read(error)) => {
                 // The damage affects only the keys in the unreadable block. Discard the compaction's output and keep
                 // the old tables.
+                if compaction.purpose != Purpose::Compaction {
+                    // Each attempt at the repair would find only one more bad block, but a scrub finds them all.
+                    self.unscrubbed.push(error.file.number);
+                }
                 self.note_damage([error], disk);
                 JobFate::Damaged
             }

@@ -12,17 +12,17 @@ use super::{Compaction, Engine, EngineStatus, ManifestScrub, Purpose, Scrubbing,
 use crate::base::bytes::Bytes;
 use crate::base::sorted::SortedSet;
 use crate::disk::{Disk, DiskError};
-use crate::storage::compaction::merge::{Merge, MergeSource};
 use crate::storage::error::{Operation, ReadError, RepairError};
 use crate::storage::job::Job;
+use crate::storage::job::shadows::Shadows;
 use crate::storage::job::write::RepairInput;
 use crate::storage::levels::ManifestEdit;
 use crate::storage::manifest::CURRENT;
 use crate::storage::memtable::Memtable;
+use crate::storage::table::TableMeta;
 use crate::storage::table::pages::Pages;
-use crate::storage::table::reader::{self, Run};
+use crate::storage::table::reader;
 use crate::storage::table::suspect::Suspect;
-use crate::storage::table::{KeyRange, TableMeta};
 
 /// The most calls to [`Engine::scrub`] that a rotation takes. With one call per minute, this is a week.
 const ROTATION_MAX: usize = 7 * 24 * 60;
@@ -196,7 +196,11 @@ impl Engine {
             return Err(RepairError::Outside);
         }
         let (level, table) = self.levels.find(suspect.table).expect("a suspect is a live table");
-        let mut memtable = self.shadows(level, &table, suspect, disk)?;
+        let older = self.older_tables(level, &table);
+        if older.iter().any(|table| self.is_suspect(table.number)) {
+            return Err(RepairError::Deeper);
+        }
+        let mut memtable = Memtable::new(0);
         entries.iter().for_each(|(key, value)| memtable.insert(key, Some(&**value)));
 
         let is_lost = suspect.ranges.first().is_some_and(|range| range.is_of(&table));
@@ -204,7 +208,7 @@ impl Engine {
             table.size() + entries.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() as u64;
         let numbers = self.take_files(self.outputs(bytes));
         let repair = RepairInput {
-            entries: Arc::new(memtable),
+            shadows: Shadows::new(suspect.clone(), older, memtable),
             survivor: (!is_lost).then(|| (table.clone(), suspect.places().collect())),
             newest: table.newest,
             is_level0: level == 0,
@@ -222,38 +226,12 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a delete marker for every key in the damaged ranges that is stored in a table older than `table`, unless
-    /// the filter of `table` rules the key out. The damaged blocks may have contained newer values or delete markers.
-    fn shadows(
-        &mut self,
-        level: u8,
-        table: &TableMeta,
-        suspect: &Suspect,
-        disk: &mut dyn Disk,
-    ) -> Result<Memtable, RepairError> {
-        let older = self.levels.iter().filter(|(other, _)| *other >= level);
-        let older = older.flat_map(|(other, tables)| {
-            let is_older = move |other_table: &&Arc<TableMeta>| {
-                other > level || (level == 0 && other_table.newest < table.newest)
-            };
-            tables.iter().filter(is_older).filter(|other| other.overlaps(&table.first, &table.last))
+    /// Returns the tables that may hold older entries for the keys of `table`.
+    fn older_tables(&self, level: u8, table: &TableMeta) -> Vec<Arc<TableMeta>> {
+        let older = self.levels.iter().filter(|(other, _)| *other >= level).flat_map(|(other, tables)| {
+            tables.iter().filter(move |it| other > level || (level == 0 && it.newest < table.newest))
         });
-        let sources = older.map(|table| MergeSource::tables(Run::new(alloc::vec![table.clone()]))).collect();
-        let mut merge = Merge::new(sources);
-        let mut pages = Pages::new(disk, None);
-        let mut deletes = Memtable::new(0);
-        let mut delete = |key: &[u8]| {
-            if suspect.may_have_had(key) {
-                deletes.insert(key, None);
-            }
-        };
-        for range in &suspect.ranges {
-            if let Err(error) = visit_keys(&mut merge, range, &mut pages, &mut delete) {
-                self.note_damage([error], disk);
-                return Err(RepairError::Deeper);
-            }
-        }
-        Ok(deletes)
+        older.filter(|other| other.overlaps(&table.first, &table.last)).cloned().collect()
     }
 
     /// Schedules a scrub of the next table in the rotation, or of several in a large store. [`Engine::poll_job`] then
@@ -303,21 +281,4 @@ impl Engine {
             self.scrub = self.levels.find(number).map(|(_, table)| Scrubbing { table, work: Work::Waiting });
         }
     }
-}
-
-/// Calls `visit` for each key in `merge` that lies within `range`.
-fn visit_keys(
-    merge: &mut Merge,
-    range: &KeyRange,
-    pages: &mut Pages,
-    mut visit: impl FnMut(&[u8]),
-) -> Result<(), ReadError> {
-    merge.seek(&range.first, pages)?;
-    while let Some((key, _)) = merge.next(pages)? {
-        if !range.contains(key) {
-            break;
-        }
-        visit(key);
-    }
-    Ok(())
 }

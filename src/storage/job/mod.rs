@@ -5,6 +5,7 @@
 
 pub mod progress;
 mod scrub;
+pub mod shadows;
 pub mod write;
 
 use alloc::boxed::Box;

@@ -1,5 +1,6 @@
 //! Jobs that write tables: flush, compaction, repair and ingestion. Each merges its inputs into new files.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -13,6 +14,7 @@ use crate::storage::compaction::pick::Choice;
 use crate::storage::config::Config;
 use crate::storage::error::Operation;
 use crate::storage::job::progress::{JobError, JobOutput, JobResult, Progress};
+use crate::storage::job::shadows::Shadows;
 use crate::storage::memtable::{Memtable, MemtableCursor};
 use crate::storage::table::TableMeta;
 use crate::storage::table::pages::Pages;
@@ -23,8 +25,7 @@ use crate::storage::wal::Position;
 /// The inputs of a repair.
 #[derive(Clone, Debug, Hash)]
 pub struct RepairInput {
-    /// The entries that replace the damaged blocks.
-    pub entries: Arc<Memtable>,
+    pub shadows: Shadows,
     /// The damaged table and the IDs of its damaged blocks; `None` if no part of the table is readable.
     pub survivor: Option<(Arc<TableMeta>, Vec<BlockId>)>,
     pub newest: u64,
@@ -50,6 +51,8 @@ pub struct Cut {
 
 #[derive(Clone, Debug, Hash)]
 enum Phase {
+    /// A repair is collecting its delete markers.
+    Search(Box<RepairInput>),
     Begin,
     Merge,
     /// The new table at this index in `made` is being synced.
@@ -129,11 +132,8 @@ impl WriteJob {
     /// Returns a job that copies the readable part of a damaged table and replaces the rest with the entries in
     /// `repair`.
     pub fn repair(config: &Config, repair: RepairInput, numbers: Range<u64>) -> WriteJob {
-        let entries = MergeSource::Memory(MemtableCursor::new(repair.entries));
-        let survivor =
-            repair.survivor.map(|(table, damaged)| MergeSource::tables(Run::around([table].into(), damaged)));
-        let sources = [entries].into_iter().chain(survivor).collect();
-        WriteJob::new(config, sources, repair.newest, numbers).for_level0(repair.is_level0)
+        let job = WriteJob::new(config, Vec::new(), repair.newest, numbers).for_level0(repair.is_level0);
+        WriteJob { phase: Phase::Search(Box::new(repair)), ..job }
     }
 
     /// Returns a job that merges a batch with tables of the last level. The tables take precedence.
@@ -154,7 +154,17 @@ impl WriteJob {
     }
 
     fn run(&mut self, disk: &mut dyn Disk, budget: u32) -> Result<Progress, JobError> {
+        if let Phase::Search(repair) = &mut self.phase
+            && repair.shadows.search(&mut Pages::new(disk, None), u64::from(budget))?
+            && let Phase::Search(repair) = core::mem::replace(&mut self.phase, Phase::Begin)
+        {
+            let survivor = repair
+                .survivor
+                .map(|(table, damaged)| MergeSource::tables(Run::around([table].into(), damaged)));
+            self.merge = Merge::new([repair.shadows.into_source()].into_iter().chain(survivor).collect());
+        }
         match &self.phase {
+            Phase::Search(_) => Ok(Progress::More),
             Phase::Begin | Phase::Merge => {
                 if self.merge_slice(disk, u64::from(budget))? {
                     // Even without a table, the edit of a flush names a new log, which must be in the directory.
@@ -183,7 +193,7 @@ impl WriteJob {
             }
             Phase::SyncDirectory => (SyncTarget::Directory, Phase::Done(Ok(self.output()))),
             // No sync was requested.
-            Phase::Begin | Phase::Merge | Phase::Done(_) => return,
+            Phase::Search(_) | Phase::Begin | Phase::Merge | Phase::Done(_) => return,
         };
         self.phase = match result {
             Ok(()) => next,

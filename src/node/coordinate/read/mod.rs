@@ -284,7 +284,7 @@ impl Reads {
         for &node in &absent {
             read.tally.late(node);
             if node != ctx.me() {
-                if !ctx.responses.reads.is_queued(node, read.started, ctx.now.mono) {
+                if !ctx.responses.reads.is_in_line(node, read.started, ctx.now.mono) {
                     let digest = read.copies.is_found();
                     ctx.resend(node, Message::Fetch { op, key: read.key.clone(), digest });
                 }

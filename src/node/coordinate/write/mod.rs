@@ -550,7 +550,7 @@ impl Writes {
         write.is_hasty = true;
         let early = write.tally.counting().least == Ack::InMemory;
         for node in write.tally.waits_for().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>() {
-            if !ctx.responses.writes.is_queued(node, write.started, ctx.now.mono) {
+            if !ctx.responses.writes.is_in_line(node, write.started, ctx.now.mono) {
                 let (key, siblings) = (write.key.clone(), write.siblings.clone());
                 ctx.resend(node, Message::Store { op, key, siblings, early });
             }

@@ -149,20 +149,26 @@ impl WriteOp {
         (is_told || all_have_replied()) && self.keepers.is_empty() && self.tally.is_met()
     }
 
-    /// Returns whether a plain delete still waits for a majority of the replicas, although stand-ins have met W. Only
-    /// the replicas can report the data that the delete has missed, and a tombstone does not hide a counter, set or
-    /// hash. The delete waits as long as a removal would, but only if its timer ends the wait in good time. A plain put
-    /// waits too if a stand-in coordinates it, because a stand-in lacks the key's data even if it has missed no write.
+    /// Returns whether a plain write still waits for a majority of the replicas, although stand-ins or a replica with a
+    /// new disk have met W. These cannot report the data that the write has missed, and neither a tombstone nor a
+    /// value hides a counter, set or hash. The write waits as long as a removal would, but only if its timer ends the
+    /// wait in good time. Stand-ins are meant to keep puts fast, so a put waits despite them only if its coordinator
+    /// knows that it lacks data.
     pub fn awaits_reports(&self, ctx: &Context) -> bool {
         let hints = self.tally.hints();
         let reports = self.tally.acks().saturating_sub(hints).saturating_sub(self.forgetful.len() as u8);
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
-        let is_hopeful = |node| node != ctx.me() && ctx.may_respond_in_time(node);
+        let insists = || hints > 0 && (self.source == Source::Hints || self.is_plain_delete());
+        // These conditions can last for hours, so they must not make every write wait for a disk that hangs.
+        let prefers = |node| {
+            (self.tally.has_new_disk() || hints > 0 && ctx.awaits_hints(ctx.me()))
+                && !ctx.responses.ignores_writes(node, ctx.config, ctx.now.mono)
+        };
+        let is_awaited =
+            |node| node != ctx.me() && (insists() || prefers(node)) && ctx.may_respond_in_time(node);
         self.kind == WriteKind::Plain
-            && hints > 0
             && reports < self.tally.needed().min(majority)
-            && (self.source == Source::Hints || self.is_plain_delete())
-            && self.tally.waits_for().any(is_hopeful)
+            && self.tally.waits_for().any(is_awaited)
             && self.has_time_to_spare(ctx)
     }
 

@@ -106,10 +106,12 @@ pub fn rebuilds(reply: &Value, members: &[Value]) -> String {
     let (up, silent): (Vec<Value>, Vec<Value>) =
         members.iter().filter(|it| !it["slots"].is_null()).cloned().partition(|it| it["state"] == "up");
     let silent = spaced(&silent.iter().map(|member| member["node"].clone()).collect());
+    // Without a majority, only `force` can remove them, and the status describes that command separately.
+    let remedy = if spaced(&reply["missing_majority"]).is_some() { "restart" } else { "restart or remove" };
     let stuck = marked(&up, "rebuilding").zip(silent).map(|(nodes, silent)| {
         format!(
             "WARNING: {nodes} cannot rebuild the slots shared with {silent}, so requests for ordinary keys can \
-             fail too.\nThis lasts until you restart or remove the unresponsive members.\n"
+             fail too.\nThis lasts until you {remedy} the unresponsive members.\n"
         )
     });
     slots.into_iter().chain(stuck).collect()

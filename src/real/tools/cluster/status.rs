@@ -135,7 +135,7 @@ fn table(members: &[Value]) -> String {
 fn scaling(reply: &Value) -> String {
     let mut out = format!("members recommended for the load and the replicas: {}\n", reply["nodes_wanted"]);
     if let Some(left) = reply["scaling_paused_seconds"].as_u64().filter(|&left| left > 0) {
-        out += &format!("scaling is paused for another {} after an operator's change\n", span(left));
+        out += &format!("scaling is paused for another {} after an operator's order\n", span(left));
     }
     if let Some(slots) = spaced(&reply["hot_slots"]) {
         out += &format!(

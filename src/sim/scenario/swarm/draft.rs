@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use super::draws;
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
-use crate::file::table_of;
+use crate::file::{Problem, table_of};
 
 /// The order of the TOML tables in the generated file.
 const ORDER: [&str; 13] = [
@@ -98,6 +98,16 @@ impl Draft {
         self.set("run", "epilogue", |draws| {
             draws::percent(draws, 50).then(|| draws::number(1 + draws.below(6)))
         });
+    }
+
+    /// Returns an error if the file sets the nodes, the clients or the faults, which `world` has to choose itself.
+    pub fn require_free_choice(&self, world: &str) -> Result<(), Problem> {
+        let has_lists = self.made.values().any(Value::is_array) || self.made.contains_key("clients");
+        if !has_lists && self.get("cluster", "nodes").is_none() {
+            return Ok(());
+        }
+        let message = format!("{world} chooses its own nodes, clients and faults");
+        Err(Problem { message, span: None, allowed: Some("other settings, or `draw = true`".into()) })
     }
 
     /// Appends a table, given as TOML, to the array `name`.

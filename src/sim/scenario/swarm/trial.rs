@@ -105,17 +105,7 @@ pub fn is_sloppy(draft: &Draft) -> bool {
 
 /// Draws everything that the file leaves open.
 pub fn draw(draft: &mut Draft, has_casualty: bool) -> Result<(), Problem> {
-    if draft.get("cluster", "nodes").is_some()
-        || draft.made.values().any(toml::Value::is_array)
-        || draft.made.contains_key("clients")
-    {
-        let message = "a trial chooses its own nodes, clients and faults".into();
-        return Err(Problem {
-            message,
-            span: None,
-            allowed: Some("other settings, or `draw = true`".into()),
-        });
-    }
+    draft.require_free_choice("a trial")?;
     let draws = &mut draft.stream("trial", "kind", 0);
     // A casualty would stop the clients before they have overwritten an oversized key.
     let trials: &[fn(&mut Stream) -> TrialSetup] = if is_sloppy(draft) {

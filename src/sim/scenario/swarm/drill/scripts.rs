@@ -13,22 +13,11 @@ use crate::base::rng::Stream;
 use crate::base::sorted::OrderBy;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{percent, pick};
+use crate::sim::scenario::swarm::vocabulary::{VOCABULARIES, value};
 
 const KEYS: u64 = 80;
 /// How long before the first strike the first script may begin.
 const LEAD: u64 = 700;
-
-/// Commands that affect each other. The first one of each group creates the key.
-const VOCABULARIES: [&[&str]; 8] = [
-    &["put", "expire"],
-    &["put", "expire", "keepttl", "del"],
-    &["incr", "incr", "del", "put"],
-    &["incr", "expire"],
-    &["sadd", "srem", "sadd", "del"],
-    &["sadd", "expire"],
-    &["hincr", "hdel"],
-    &["hset", "hdel", "hincr", "expire", "del"],
-];
 
 pub fn draw(draft: &mut Draft, stage: &Stage) {
     let draws = &mut draft.stream("drill", "scripts", 0);
@@ -57,17 +46,8 @@ pub fn draw(draft: &mut Draft, stage: &Stage) {
     draft.push("clients", &format!("timeout = '500ms'\noperations = [{}]", listed.join(", ")));
 }
 
-/// `unique` is a number that no other command has used.
 fn operands(draws: &mut Stream, op: &str, unique: u64, pause: u64) -> String {
-    let (name, step) = (pick(draws, &["a", "a", "b"]), 1 + draws.below(1_000_000));
-    let mut text = match op {
-        "put" | "keepttl" => format!(", value = '{unique}'"),
-        "incr" => format!(", value = '{step}'"),
-        "sadd" | "srem" | "hdel" => format!(", value = '{name}'"),
-        "hset" => format!(", value = '{name}={unique}'"),
-        "hincr" => format!(", value = '{name}={step}'"),
-        _ => String::new(),
-    };
+    let mut text = value(draws, op, unique);
     if matches!(op, "put" | "expire") && percent(draws, 60) {
         text.push_str(&format!(", expires = '{}ms'", pause / 2 + draws.below(pause)));
     }
