@@ -196,7 +196,7 @@ pub fn begin_after_loss(
     at.repair.rebuild.restart();
     // The rebuild overwrites the record of any floor that the sweep is about to adopt. The present floor stays, because
     // it is true of this disk and keeps out the stale values of another old copy.
-    at.repair.sweep.compare_again();
+    at.repair.sweep.compare_again(&mut at.replica.store);
     env.out.facts.push(Fact::GenerationRaised);
     Ok(())
 }

@@ -363,7 +363,7 @@ impl Mechanisms {
     pub fn relocate(&mut self, before: &Placement, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
-        repair.sweep.compare_again();
+        repair.sweep.compare_again(&mut replica.store);
         repair.agreement.relocate();
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {
             replica.numbering.gain();

@@ -42,7 +42,7 @@ pub fn admits(
     let beside = match store.look_at(key, ctx.disk, |held| has_unseen_write(siblings, held.clock())) {
         Ok(false) => return true,
         Ok(true) if !siblings.clock().is_before(floor) => {
-            sweep.compare_again();
+            sweep.compare_again(store);
             return true;
         }
         Ok(true) => {

@@ -159,7 +159,7 @@ impl Repair {
         self.recount.round(replica, ctx);
         if replica.store.engine.is_damaged() {
             // A repair may lose keys that the sweep has compared, and a floor would then declare them deleted.
-            self.sweep.compare_again();
+            self.sweep.compare_again(&mut replica.store);
         }
         self.table.round(replica, ctx);
     }

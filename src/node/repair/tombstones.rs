@@ -302,8 +302,12 @@ impl Sweep {
 
     /// Voids this node's comparison, unless its floor has already taken effect. For example, a comparison says nothing
     /// about the slots and partners of a new layout.
-    pub fn compare_again(&mut self) {
-        (self.comparison, self.recorded) = (None, None);
+    pub fn compare_again(&mut self, store: &mut Store) {
+        self.comparison = None;
+        if self.recorded.take().is_some() && store.floor.series() == 0 {
+            // A node without a floor never updates the record, so a restart would apply it to slots that have moved.
+            store.engine.add_to_frame(keyspace::FLOOR, None);
+        }
         self.progress.compared = self.progress.known;
     }
 
