@@ -176,6 +176,8 @@ fn acknowledged_writes_survive_the_abort_of_a_running_change() {
     write("during");
     let status = cluster(&nodes[0], "status");
     assert!(status.contains("changing: data is moving") && status.contains("scaling is paused"), "{status}");
+    // An order lapses if a member is declared down before the decision.
+    eventually("the dead member's conviction", || (nodes[0].info("members_down") == 1).then_some(()));
     order(&["KV.CLUSTER", "ABORT"], layout + 2);
     write("after");
     nodes[3].kill();
