@@ -16,6 +16,7 @@ use crate::causal::dot::{Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version, by_field};
 use crate::causal::types::edit::{Edit, EditError, Edited, Update};
 use crate::causal::types::part::{Holds, PartContent, TypedPart};
+use crate::causal::types::view::integer;
 
 impl<V: Value> SiblingsOf<V> {
     /// Returns a version's expiry time. This is the time set by the original write, unless a client has since changed
@@ -49,10 +50,15 @@ impl<V: Value> SiblingsOf<V> {
     /// Returns the time at which the key expired if it has been deleted since, and all its parts are edits that
     /// stand-ins had accepted by then. They would have expired too if their hints had arrived before the delete.
     fn inherited_until(&self) -> Option<WallTime> {
-        let tombstones = self.versions().iter().filter(|version| version.value.is_none());
-        let until = tombstones.filter_map(|tombstone| tombstone.until).max()?;
+        let until = self.recorded_expiry()?;
         let is_late = |part: &TypedPart| part.dot.actor.is_guest() && part.stamp < until;
         (self.has_live_parts() && self.live_parts().all(is_late)).then_some(until)
+    }
+
+    /// Returns the latest expiry time that a tombstone records.
+    fn recorded_expiry(&self) -> Option<WallTime> {
+        let tombstones = self.versions().iter().filter(|version| version.value.is_none());
+        tombstones.filter_map(|tombstone| tombstone.until).max()
     }
 
     /// Returns the time by which all the key's data has expired, including siblings that a later write hides. Returns
@@ -65,7 +71,7 @@ impl<V: Value> SiblingsOf<V> {
         all.try_fold(None, |latest, until| Some(latest.max(Some(until?))))?
     }
 
-    fn has_live_parts(&self) -> bool {
+    pub(super) fn has_live_parts(&self) -> bool {
         self.live_parts().next().is_some()
     }
 
@@ -92,7 +98,8 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the siblings that result from a delete, along with its dot. If the delete has a context, the tombstone
     /// takes over the stamp of the data that it replaces. With a new stamp, it would hide a value that another client
-    /// has written in the meantime. If a counter, set or hash has expired by `now`, the tombstone records when.
+    /// has written in the meantime. If data that a late edit could build on has expired by `now`, the tombstone
+    /// records when.
     pub fn after_delete(&self, write: Write, seen: Option<&Clock>, now: WallTime) -> (Siblings, Dot) {
         let (mut next, dot) = self.after_put(write, seen, None);
         if let Some(seen) = seen {
@@ -100,8 +107,10 @@ impl<V: Value> SiblingsOf<V> {
             let all = versions.chain(self.parts().iter().map(|part| (part.dot, part.stamp)));
             let replaced = all.filter(|&(dot, _)| seen.covers(dot)).map(|(_, stamp)| stamp);
             next.restamp(dot, replaced.max().unwrap_or_default());
-            next.expire_at(dot, self.ends().filter(|&ends| ends <= now && self.has_live_parts()));
         }
+        let is_editable = || self.has_live_parts() || self.assigned().and_then(integer).is_some();
+        let ended = self.ends().filter(|&ends| ends <= now && is_editable());
+        next.expire_at(dot, ended.max(self.recorded_expiry()));
         (next, dot)
     }
 

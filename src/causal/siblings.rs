@@ -347,7 +347,7 @@ impl<V: Value> SiblingsOf<V> {
     }
 
     /// Returns whether a later write has replaced another attempt at the request behind the plain `write`, or has
-    /// followed its retry. That attempt may have been acknowledged before the later write began, so a second round must
+    /// followed it. That attempt may have been acknowledged before the later write began, so a second round must
     /// not undo the later write.
     fn has_replaced_request_of(&self, write: &Siblings) -> bool {
         let [version] = &write.versions[..] else { return false };
@@ -355,11 +355,15 @@ impl<V: Value> SiblingsOf<V> {
             return false;
         };
         let attempts = self.done.entries().iter().filter(|entry| entry.id == own.id);
-        let mut others = attempts.filter(|entry| !write.clock.covers(entry.dot));
-        let is_followed = |other: WallTime| own.stamp < other && other < self.last_stamp();
+        let mut others = attempts.filter(|entry| !write.clock.covers(entry.dot)).peekable();
+        let is_followed = |other: WallTime| other < self.last_stamp();
         // Without its second round, a retry would be acknowledged and yet leave a key with two types.
-        others.clone().any(|other| other.stamp > own.stamp || !self.is_typed())
-            && others.all(|other| self.is_replaced(other.dot) || is_followed(other.stamp))
+        let is_mixed =
+            version.value.is_some() && self.parts.iter().any(|it| it.is_typed() && !it.is_record());
+        let is_over = |other: &Entry| {
+            is_followed(other.stamp) || self.is_replaced(other.dot) && (other.stamp > own.stamp || !is_mixed)
+        };
+        others.peek().is_some() && others.all(is_over)
     }
 
     /// Like [`SiblingsOf::beside`], but for a `write` that has been replaced here. If it is a delete, an edit may have
@@ -627,8 +631,10 @@ impl Siblings {
         dot
     }
 
+    /// Drops the tombstones. If the key is still empty, those that record its expiry stay, for the sake of late edits.
     pub(in crate::causal) fn drop_tombstones(&mut self) {
-        self.versions.retain(|version| version.value.is_some());
+        let is_empty = !self.has_live_parts() && self.assigned().is_none();
+        self.versions.retain(|version| version.value.is_some() || is_empty && version.until.is_some());
     }
 
     pub(in crate::causal) fn drop_versions(&mut self, meant: impl Fn(Dot) -> bool) {

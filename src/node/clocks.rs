@@ -125,6 +125,8 @@ pub struct PeerClocks {
     steady_since: Instant,
     /// The time that this node used just before that jump.
     before_jump: Option<Now>,
+    /// When the clock last jumped by more than `clock_skew_max`.
+    large_jump: Option<Instant>,
     /// The last round in which the clock seemed right. Older replies cannot start a correction, because their senders
     /// may since have been stopped or have had their clocks set.
     trusted: Instant,
@@ -178,6 +180,11 @@ impl PeerClocks {
         }
         self.vote(voters, config, now);
         self.peers()
+    }
+
+    /// Returns whether the clock has jumped so far and so recently that a peer may still rely on an earlier reply.
+    pub fn has_news(&self, config: &Config, now: Now) -> bool {
+        self.large_jump.is_some_and(|at| now.mono.since(at) < config.gossip_every.saturating_mul(ASK_EVERY))
     }
 
     /// Returns the peers whose replies count at present.
@@ -237,6 +244,8 @@ impl PeerClocks {
 
     /// Adopts the time of the peers if a majority of machines agree with each other, but not with this one.
     pub fn vote(&mut self, voters: Voters, config: &Config, now: Now) {
+        self.large_jump =
+            if self.jump(now) > config.clock_skew_max { Some(now.mono) } else { self.large_jump };
         let before = core::mem::replace(&mut self.voted, now);
         if has_jumped(before, now) {
             (self.steady_since, self.before_jump) = (now.mono, Some(self.corrected(before)));
@@ -266,7 +275,12 @@ impl PeerClocks {
         let has_majority = |time| {
             let votes = dissent.clone().filter(|&reply| allows(reply, time)).count();
             // The peers that still reply can uphold the established time while the others are down.
-            established.is_some_and(|it| agree(time, it)) && 2 * votes > self.steady_replies().count()
+            // The earlier time wins a tie, because it deletes nothing, unless most machines side with this one.
+            let others = self.steady_replies().count().saturating_sub(votes);
+            let allies = self.steady_replies().filter(|reply| agree(reply.closest(now), now.wall)).count();
+            let is_minority = voters.placement.is_some_and(|it| 2 * (allies + 1) <= it.layout().hosts());
+            let is_upheld = votes > others || votes == others && time < now.wall && is_minority;
+            established.is_some_and(|it| agree(time, it)) && is_upheld
                 || votes >= self.votes_needed(time < now.wall, since, voters, config)
         };
         // The shortest round trip gives the most precise time.

@@ -366,6 +366,10 @@ impl<'a> Context<'a> {
             self.out.facts.extend(self.clocks.is_newly_wrong().then_some(Fact::ClockWrong));
             self.ask_for_time(partners);
         }
+        // The first notice of a jump may have been lost.
+        if self.clocks.has_news(self.config, self.uncorrected) {
+            self.clocks.peers().into_iter().for_each(|peer| self.tell_time(peer, TimeQuestion::unasked()));
+        }
     }
 
     /// Compares clocks at once after a jump, because requests use the new time until the peers have replied. The

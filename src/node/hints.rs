@@ -10,10 +10,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::Broken;
 use crate::base::limits::PerReplica;
-use crate::base::sorted::SortedMap;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
@@ -406,7 +406,7 @@ impl Hints {
             && flow.admits(self.index.in_flight_to(target), in_flight, ctx.config.limits.in_flight_bytes)
             && let Some((key, version)) = self.index.next_for(target, sharers)
         {
-            let Some(mut to) = heirs(target, &key, placement, ctx) else {
+            let Some(to) = self.recipients(target, &key, placement, ctx) else {
                 self.index.failed(target, &key, version);
                 skips -= 1;
                 ctx.out.facts.extend((skips == 0 && kept > skips_max).then_some(Fact::HintsSkipped));
@@ -422,15 +422,8 @@ impl Hints {
                 ctx.fact(Fact::HintDropped);
                 continue;
             }
-            if to[..] != [target] {
+            if !to.contains(&target) {
                 ctx.fact(Fact::HintRerouted);
-            }
-            if to[..] == [target]
-                && placement.history().is_joining(target)
-                && self.index.is_needed(target, &key)
-            {
-                // An abort may abandon a joining node's data. If it was a member before, the hint may be the only copy.
-                to.extend(lasting_replica(slot_of(&key), placement, ctx));
             }
             let (sent, bytes) = (ctx.now.mono, key.len() + siblings.value_bytes());
             let is_congested = ctx.responses.queues.congestion(target, sent).is_some();
@@ -448,6 +441,27 @@ impl Hints {
             self.effort = self.effort.saturating_add(effort_of(bytes));
             self.handoffs.insert(op, Handoff { sent, deadline, target, to, key, version, siblings, bytes });
         }
+    }
+
+    /// Returns the nodes that must store a hint before this node deletes it, or `None` if the hint has to wait.
+    fn recipients(
+        &self,
+        target: NodeId,
+        key: &Bytes,
+        placement: &Placement,
+        ctx: &mut Context,
+    ) -> Option<PerReplica<NodeId>> {
+        let (mut to, slot) = (heirs(target, key, placement, ctx)?, slot_of(key));
+        if to[..] == [target] && placement.history().is_joining(target) && self.index.is_needed(target, key) {
+            // An abort may abandon a joining node's data. If it was a member before, the hint may be the only copy.
+            let lasts = |&node: &NodeId| placement.keeps(node, slot) && !placement.gains(node, slot);
+            let lasting: PerReplica<NodeId> =
+                placement.replicas(slot).iter().copied().filter(lasts).collect();
+            if !lasting.is_empty() {
+                to.push(ready_replica(lasting, ctx)?);
+            }
+        }
+        Some(to)
     }
 
     pub fn errand(&self, op: OpId) -> Option<Errand> {
@@ -542,12 +556,26 @@ impl Hints {
         self.index.len()
     }
 
-    /// Returns the [list](published) of the nodes for which this node keeps hints. A hint that damage hides could be
-    /// for any node.
-    pub fn targets(&self) -> Vec<NodeId> {
-        let (needed, others): (_, Vec<_>) =
-            self.index.targets().into_iter().partition(|&target| self.index.has_needed(target));
-        if self.is_partial { [MANY].into() } else { published(needed, &others) }
+    /// Returns the [list](published) of the nodes for which this node, `me`, keeps hints. A hint that damage hides
+    /// could be for any node. Requests look only for the hints of a key's present replicas, so the list includes those
+    /// replicas if a target has lost the slot.
+    pub fn targets(&self, me: NodeId, placement: Option<&Placement>) -> Vec<NodeId> {
+        let (mut needed, mut others) = (SortedSet::new(), self.index.targets());
+        for &target in &others {
+            needed.extend(self.index.needed_slots(target).next().map(|_| target));
+            let Some(placement) = placement else { continue };
+            for slot in self.index.needed_slots(target).filter(|&slot| !placement.owns(target, slot)) {
+                let replicas = placement.replicas(slot).iter().copied();
+                needed.extend(replicas.filter(|&node| node != me && placement.keeps(node, slot)));
+            }
+        }
+        others.retain(|target| !needed.contains(target));
+        if self.is_partial { [MANY].into() } else { published(needed.into_iter().collect(), &others) }
+    }
+
+    /// Returns a function that tells whether a hint for a target and a key awaits delivery, unless damage may hide it.
+    pub fn pending(&self) -> impl Fn(NodeId, &[u8]) -> Option<bool> {
+        |target, key| Some(self.index.has(target, key)).filter(|&is_indexed| is_indexed || !self.is_partial)
     }
 
     /// Returns whether this node keeps a hint for a key.
@@ -604,14 +632,11 @@ fn heirs(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> O
     (2 * usable.len() > kept.count() && successor.is_none_or(|node| ctx.usable(node))).then_some(usable)
 }
 
-/// Returns a responsive replica that keeps `slot` whether the current change ends or is aborted, and has space left.
-/// The choice is random, so that a replica whose disk hangs does not hold up the hint for ever.
-fn lasting_replica(slot: Slot, placement: &Placement, ctx: &mut Context) -> Option<NodeId> {
-    let lasts = |node| placement.keeps(node, slot) && !placement.gains(node, slot);
-    let accepts = |node| ctx.responds(node) && ctx.view.standing(node).load.has_space();
-    let eligible: PerReplica<NodeId> =
-        placement.replicas(slot).iter().copied().filter(|&node| lasts(node) && accepts(node)).collect();
-    ctx.rng.pick(&eligible).copied()
+/// Returns one of the `replicas` that responds and has space left. The choice is random, so that a replica whose disk
+/// hangs does not hold up the hint for ever.
+fn ready_replica(mut replicas: PerReplica<NodeId>, ctx: &mut Context) -> Option<NodeId> {
+    replicas.retain(|&mut node| ctx.responds(node) && ctx.view.standing(node).load.has_space());
+    ctx.rng.pick(&replicas).copied()
 }
 
 /// Returns the effort per round below which a hand-off does not give way to clients. On a busy node, a slower hand-off

@@ -41,8 +41,10 @@ pub fn on_layouts(
         return Ok(());
     }
     if lacks_only_copy(history, shared, cluster) {
-        // A node that is not a member may have been down since before the keys got more replicas.
-        return if history.nodes().contains(&from) { Err(Halt::DataMissing) } else { Ok(()) };
+        // A node that is not a member may have been down since before the keys got more replicas. Its word counts only
+        // if no member could confirm it.
+        let members = history.nodes();
+        return if members.contains(&from) || members.len() == 1 { Err(Halt::DataMissing) } else { Ok(()) };
     }
     Ok(adopt(history, shared, cluster, at, env)?)
 }
@@ -123,7 +125,7 @@ fn lacks_only_copy(history: &History, shared: &Shared, cluster: &Cluster) -> boo
         Some(own) => cluster.yields_to(history) || !own.nodes().contains(&identity.node),
     };
     is_new
-        && has_only_copy(identity.node, history)
+        && has_only_copy(identity.node, history, cluster.view())
         && !identity.is_known_to(&history.layouts()[0])
         && !history.newest().is_lost(identity.node)
         && history.lone_founder().is_none()

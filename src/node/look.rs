@@ -95,9 +95,19 @@ impl<'a> Look<'a> {
         self.cluster.view().keepers()
     }
 
+    /// Returns the [list](crate::node::hints::Hints::targets) of hint targets that this node gossips.
+    pub(super) fn announced_targets(self) -> Vec<NodeId> {
+        self.at.hints.targets(self.shared.identity.node, self.placement())
+    }
+
     /// Returns whether `node` has fallen silent and has not responded since.
     pub fn is_in_doubt(self, node: NodeId) -> bool {
         self.shared.responses.is_in_doubt(node, self.cluster.view().generation(node))
+    }
+
+    /// Returns whether `node` has announced that it is about to stop.
+    pub fn is_stopping(self, node: NodeId) -> bool {
+        self.shared.responses.is_stopping(node, self.cluster.view().generation(node))
     }
 
     /// Returns whether the latest replies of `node` have shown [congestion](crate::node::queues), however long ago.

@@ -248,7 +248,7 @@ impl Mechanisms {
                 self.hints.find(&mut self.replica, ctx);
             }
             Timer::Recount => self.repair.recount.round(&mut self.replica, ctx),
-            Timer::Salvage => self.repair.table.salvage(&mut self.replica, ctx),
+            Timer::Salvage => self.repair.table.salvage(&self.hints.pending(), &mut self.replica, ctx),
             Timer::Probe => choose::probe_untested(ctx),
             Timer::SaveTrees => Recount::save(&mut self.replica, ctx),
             Timer::Transfer => self.repair.resume(&self.replica, ctx),
@@ -383,12 +383,19 @@ impl Mechanisms {
         }
     }
 
+    /// Tests the links to the other members after a gossip round with the members that this node has `asked`.
+    pub fn watch_peers(asked: &[NodeId], ctx: &mut Context) {
+        ctx.watch_links(asked);
+        // No timer is set when a member returns, or when a pause in its probes ends.
+        choose::probe_untested(ctx);
+    }
+
     /// Asks the driver to run the syncs and jobs that are due.
     pub fn request_work(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
         self.replica.record_fence(ctx.disk);
         self.repair.rebuild.advance(&mut self.replica, ctx);
         self.replica.request_syncs(ctx)?;
-        self.repair.advance_table(&mut self.replica, ctx);
+        self.repair.advance_table(&self.hints.pending(), &mut self.replica, ctx);
         self.replica.request_jobs(ctx);
         self.replica.note_events(ctx);
         ctx.meter.note_disk(self.replica.store.engine.is_writing_tables(), ctx.now.mono);

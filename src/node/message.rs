@@ -347,15 +347,7 @@ fn request_is_valid(request: &Request) -> bool {
         Command::Edit { edits } => edits_are_valid(edits, SIBLINGS_BYTES_MAX),
         Command::Get { .. } | Command::Delete { .. } => true,
     };
-    let context = match &request.command {
-        Command::Get { context } | Command::Put { context, .. } | Command::Delete { context } => {
-            context.as_ref()
-        }
-        Command::Edit { .. } | Command::Alter(_) => None,
-    };
-    // No client can send a longer context, and a request that fills its frame could not be forwarded.
-    let fits = context.is_none_or(|token| token.len() <= 2 * VALUE_MAX);
-    key_is_valid(&request.key) && command && fits && request.options.is_resolved()
+    key_is_valid(&request.key) && command && request.command.context_fits() && request.options.is_resolved()
 }
 
 #[cfg(test)]

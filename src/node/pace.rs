@@ -132,6 +132,11 @@ impl Pace {
         self.nodes.get(&node).map_or_default(|pace| pace.punctuality)
     }
 
+    /// Returns the nodes whose latest request has timed out.
+    pub fn timed_out(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|(_, pace)| pace.punctuality.has_timed_out()).map(|(&node, _)| node)
+    }
+
     /// Records that operation `op` finished before `node` responded. Only the oldest such request is remembered.
     pub fn note_straggler(&mut self, node: NodeId, op: OpId, started: Instant) {
         let straggler = &mut self.nodes.entry(node).or_default().straggler;

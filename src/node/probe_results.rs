@@ -8,7 +8,7 @@ use crate::base::sorted::SortedMap;
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::Punctuality;
 
-/// How long a peer's answer counts against it if its writes keep timing out. The next timeout may be a new hiccup.
+/// How long a peer's answers keep it from being probed. After that, the fault may have ended, or be a new hiccup.
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -18,6 +18,8 @@ pub struct ProbeResults(SortedMap<NodeId, Results>);
 struct Results {
     /// The time of the first recent answer since the peer last answered a write.
     first: Instant,
+    /// The time of the latest answer.
+    last: Instant,
     /// The response times of the last two probes. A single slow probe may have been caught in the hiccup.
     took: [Duration; 2],
 }
@@ -29,8 +31,9 @@ impl ProbeResults {
 
     /// Records an answer to a probe. `writes` describes the peer's answers to writes.
     pub fn note(&mut self, node: NodeId, took: Duration, writes: Punctuality, now: Instant) {
-        let results = self.0.entry(node).or_insert(Results { first: now, took: [Duration::ZERO; 2] });
-        results.took = [results.took[1], took];
+        let results =
+            self.0.entry(node).or_insert(Results { first: now, last: now, took: [Duration::ZERO; 2] });
+        (results.last, results.took) = (now, [results.took[1], took]);
         if now.since(results.first) >= MEMORY || writes.is_newer_than(results.first) {
             results.first = now;
         }
@@ -43,9 +46,10 @@ impl ProbeResults {
         })
     }
 
-    /// Returns whether the last two probes of `node` both took longer than `limit`.
-    pub fn are_slow(&self, node: NodeId, limit: Duration) -> bool {
-        self.0.get(&node).is_some_and(|results| results.took.iter().all(|&took| took > limit))
+    /// Returns whether the last two probes of `node` both took longer than `limit`, unless that was long ago.
+    pub fn are_slow(&self, node: NodeId, limit: Duration, now: Instant) -> bool {
+        let recent = self.0.get(&node).filter(|results| now.since(results.last) < MEMORY);
+        recent.is_some_and(|results| results.took.iter().all(|&took| took > limit))
     }
 }
 
@@ -78,8 +82,9 @@ mod tests {
         let mut results = ProbeResults::default();
         let are_slow = [2, 1, 2, 2, 1].map(|took| {
             results.note(NODE, Duration(took), Punctuality::default(), at(1));
-            results.are_slow(NODE, Duration(1))
+            results.are_slow(NODE, Duration(1), at(1))
         });
         assert_eq!(are_slow, [false, false, false, true, false]);
+        assert_eq!([60, 61].map(|now| results.are_slow(NODE, Duration::ZERO, at(now))), [true, false]);
     }
 }

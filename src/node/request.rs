@@ -8,6 +8,7 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::base::few::Few;
 use crate::base::id::RequestId;
+use crate::base::limits::VALUE_MAX;
 use crate::base::time::WallTime;
 use crate::causal::dot::Dot;
 use crate::causal::types::edit::{Edit, EditError, Update};
@@ -128,6 +129,16 @@ impl Command {
 
     pub fn is_write(&self) -> bool {
         !matches!(self, Command::Get { .. })
+    }
+
+    /// Returns whether the context, if any, leaves enough room in a frame for the request to be forwarded.
+    pub fn context_fits(&self) -> bool {
+        match self {
+            Command::Get { context } | Command::Put { context, .. } | Command::Delete { context } => {
+                context.as_ref().is_none_or(|token| token.len() <= 2 * VALUE_MAX)
+            }
+            Command::Edit { .. } | Command::Alter(_) => true,
+        }
     }
 }
 

@@ -383,9 +383,10 @@ impl Responses {
         }
     }
 
-    /// Returns the nodes that have responded or fallen silent.
+    /// Returns the nodes that have responded to a request or missed one. A node can appear twice.
     pub fn known(&self) -> impl Iterator<Item = NodeId> {
-        self.last.keys().copied().chain(self.once_silent().filter(|node| !self.last.contains_key(node)))
+        let missed = self.once_silent().chain(self.reads.timed_out()).chain(self.writes.timed_out());
+        self.last.keys().copied().chain(missed)
     }
 
     /// Returns whether `node` is silent or overdue, and a probe could show that it has recovered.
@@ -398,9 +399,10 @@ impl Responses {
     ) -> bool {
         let is_doubted = match self.is_in_doubt(node, life) {
             true => self.silent_for(node, life, now).is_some(),
+            // An idle link that is overdue gets pings, which would set off probes for ever on an erratic network.
             false => {
-                self.is_overdue(node, life, timeout, now)
-                    && !self.probe_results.are_slow(node, prompt(timeout))
+                self.reads.punctuality(node).join(self.writes.punctuality(node)).exceeds(prompt(timeout))
+                    && !self.probe_results.are_slow(node, prompt(timeout), now)
             }
         };
         is_doubted && !self.probe_results.are_misleading(node, self.writes.punctuality(node), now)

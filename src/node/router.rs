@@ -158,7 +158,7 @@ impl Node {
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
         match timer {
             _ if self.at.duplicates.is_asking() && timer.involves_peers() => {}
-            Timer::Heartbeat => self.cluster.beat(self.at.hints.targets(), &mut self.shared, env),
+            Timer::Heartbeat => self.cluster.beat(self.look().announced_targets(), &mut self.shared, env),
             Timer::Proposal => {
                 self.follow(env, layouts::look_after);
                 self.follow(env, layouts::propose);
@@ -166,7 +166,7 @@ impl Node {
             Timer::Gossip => {
                 self.cluster.remember(&mut self.at.replica.store, env);
                 let asked = self.cluster.gossip_round(&mut self.shared.rng, env.out);
-                self.act(env, |_, ctx| ctx.watch_links(&asked));
+                self.act(env, |_, ctx| Mechanisms::watch_peers(&asked, ctx));
             }
             Timer::Layout => {
                 if self.follow(env, layouts::look_after) {

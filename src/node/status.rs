@@ -267,6 +267,12 @@ impl Look<'_> {
         plan::needs_force(node, &lost, placement, |other| self.is_usable(other))
     }
 
+    /// Returns whether the removal of a dead member may be waiting for another member's first heartbeats.
+    pub fn has_starting_members(self) -> bool {
+        let (me, view) = (self.shared.identity.node, self.cluster.view());
+        self.placement().is_some_and(|placement| plan::starting(me, placement, view).next().is_some())
+    }
+
     /// Returns the members that are up but have no vote on the next layout.
     pub fn without_vote(self) -> Vec<NodeId> {
         let (Some(placement), view) = (self.placement(), self.cluster.view()) else { return Vec::new() };

@@ -1,12 +1,13 @@
 //! [`HintIndex`]: an index of the hints stored on this node. It also tracks the hand-offs in progress. The hints
 //! themselves live in the storage engine, and the index is rebuilt from them at startup.
 
+use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use crate::base::bytes::Bytes;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::BATCH_BYTES;
 use crate::base::time::WallTime;
@@ -81,8 +82,8 @@ impl Default for HintIndex {
 struct Queue {
     hints: BTreeMap<Bytes, Hint>,
     in_flight: usize,
-    /// The number of hints that [requests need](Hint::is_needed).
-    needed: usize,
+    /// For each slot, the number of hints that [requests need](Hint::is_needed), if there are any.
+    needed: BTreeMap<Slot, u32>,
     /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a repeatedly
     /// failing hint does not block the others.
     cursor: Option<Bytes>,
@@ -128,21 +129,25 @@ impl HintIndex {
         self.bytes += bytes;
         self.weight += weight_of(&key);
         self.by_age.insert((since, target, key.clone()));
-        self.places.insert((slot_of(&key), key.clone()));
+        let slot = slot_of(&key);
+        self.places.insert((slot, key.clone()));
         let is_needed = since == LASTING || before.is_some_and(|before| before.is_needed);
         let hint = Hint { bytes, since, is_needed, version: self.next_version, undelivered, sent };
         let queue = self.targets.entry(target).or_default();
         queue.hints.insert(key, hint);
         queue.in_flight += usize::from(sent.is_some());
-        queue.needed += usize::from(is_needed);
+        if is_needed {
+            *queue.needed.entry(slot).or_default() += 1;
+        }
     }
 
     /// Records that requests need a hint even if it is not [lasting](LASTING).
     pub fn mark_needed(&mut self, target: NodeId, key: &[u8]) {
         if let Some(queue) = self.targets.get_mut(&target)
             && let Some(hint) = queue.hints.get_mut(key)
+            && !core::mem::replace(&mut hint.is_needed, true)
         {
-            queue.needed += usize::from(!core::mem::replace(&mut hint.is_needed, true));
+            *queue.needed.entry(slot_of(key)).or_default() += 1;
         }
     }
 
@@ -170,9 +175,9 @@ impl HintIndex {
         self.targets.get(&target).and_then(|queue| queue.hints.get(key)).is_some_and(|hint| hint.is_needed)
     }
 
-    /// Returns whether requests need any hint for `target`.
-    pub fn has_needed(&self, target: NodeId) -> bool {
-        self.targets.get(&target).is_some_and(|queue| queue.needed > 0)
+    /// Returns the slots in which requests need a hint for `target`.
+    pub fn needed_slots(&self, target: NodeId) -> impl Iterator<Item = Slot> {
+        self.targets.get(&target).into_iter().flat_map(|queue| queue.needed.keys().copied())
     }
 
     /// Removes a hint. Returns false if the hint did not exist.
@@ -186,7 +191,14 @@ impl HintIndex {
         self.bytes -= hint.bytes;
         self.weight -= weight_of(key);
         queue.in_flight -= usize::from(hint.sent.is_some());
-        queue.needed -= usize::from(hint.is_needed);
+        if hint.is_needed
+            && let Entry::Occupied(mut count) = queue.needed.entry(slot_of(key))
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
         if queue.hints.is_empty() {
             self.targets.remove(&target);
         }

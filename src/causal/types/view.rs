@@ -118,7 +118,7 @@ impl<V: Value> SiblingsOf<V> {
     }
 
     /// Returns the most recently written plain value, ignoring deletes.
-    pub(super) fn assigned(&self) -> Option<&[u8]> {
+    pub(in crate::causal) fn assigned(&self) -> Option<&[u8]> {
         let values = self.versions().iter().filter(|version| version.value.is_some());
         let last = values.max_by_key(|version| (version.stamp, version.dot))?;
         last.value.as_deref()

@@ -23,6 +23,9 @@ use crate::ring::layout::{CAPACITY_SUM_MAX, Layout, LayoutError, LayoutId, Membe
 use crate::ring::placement::Placement;
 use crate::ring::trades;
 
+/// Until a member has sent this many heartbeats, it may have yet to report that it has started on an old copy.
+const STARTING_BEATS: u64 = 8;
+
 /// A predicate that reports whether the given generation of a node has recently failed to respond to this node.
 pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 
@@ -199,7 +202,7 @@ pub fn next(
     let (mut n, mut updates, is_resize) = (orders.n.unwrap_or(current.n), orders.updates, orders.is_resize);
     let mut orders = orders.nodes.clone();
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
-    let mut orders = ready(orders, placement, incomplete(placement, view), usable);
+    let mut orders = ready(orders, placement, unproven(me, placement, view), usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
     if lost.is_empty() && history.is_crowded() {
         (n, updates) = (current.n, false);
@@ -255,25 +258,32 @@ pub fn next(
 
 /// Returns whether `node` belongs to a cluster that keeps one replica per key or has had only one host, so that no
 /// other member has all its keys. A second replica or host does not count until it has fetched its data.
-pub fn has_only_copy(node: NodeId, history: &History) -> bool {
-    is_only_holder(node, &history.layouts()[0])
+pub fn has_only_copy(node: NodeId, history: &History, view: &ClusterView) -> bool {
+    is_only_holder(node, &history.layouts()[0]) && !is_copied(node, history, view)
 }
 
 /// Returns whether a new node at the last known address of `node` may take its place without an order. The directory
 /// with an only copy may yet come back.
 fn is_replaceable(node: NodeId, history: &History, view: &ClusterView) -> bool {
-    !may_have_only_copy(node, history) && !view.is_outdated(node)
+    !may_have_only_copy(node, history, view) && !view.is_outdated(node)
 }
 
 /// Like [`has_only_copy`], but allows for a change that has ended in this node's absence.
-pub fn may_have_only_copy(node: NodeId, history: &History) -> bool {
-    history.layouts().iter().any(|layout| is_only_holder(node, layout))
+pub fn may_have_only_copy(node: NodeId, history: &History, view: &ClusterView) -> bool {
+    history.layouts().iter().any(|layout| is_only_holder(node, layout)) && !is_copied(node, history, view)
+}
+
+/// Returns whether so few other members lack their data that every majority of a slot's replicas includes one that
+/// has it. A transfer asks only a majority.
+fn is_copied(node: NodeId, history: &History, view: &ClusterView) -> bool {
+    let (me, newest) = (view.own_news().card.node, history.newest());
+    let has_data = |other| (other == me || view.usable(other)) && view.standing(other).whole == history.id();
+    let lacking = newest.nodes().filter(|&other| other != node && !has_data(other)).count();
+    newest.copies() > 1 && 2 * lacking < newest.copies()
 }
 
 fn is_only_holder(node: NodeId, layout: &Layout) -> bool {
-    layout
-        .member(node)
-        .is_some_and(|member| layout.n == 1 || member.site.host.is_some() && layout.hosts() == 1)
+    layout.member(node).is_some() && layout.copies() == 1
 }
 
 /// Chooses the pins of `next`. A member that is unresponsive or out of space could not take part in a needless move.
@@ -297,11 +307,13 @@ fn updated(member: &Member, card: &Card, ongoing: Option<&History>) -> Member {
 /// rolling restart, the first member would otherwise be alone in its zone, and would receive a copy of every key.
 fn defer_first_zones(members: &mut [Member], current: &Layout, known: &[(&Card, bool)]) {
     let is_default = |site: &Site| &*site.zone.0 == DEFAULT_ZONE;
-    let staying = known.iter().map(|(card, _)| card).filter(|card| {
-        current.member(card.node).is_some() && members.binary_search_by_key(&card.node, |it| it.node).is_ok()
-    });
-    let is_mixed =
-        || [true, false].iter().all(|&it| staying.clone().any(|card| is_default(&card.site) == it));
+    let stays =
+        |node| current.member(node).is_some() && members.binary_search_by_key(&node, |it| it.node).is_ok();
+    // A member that is not ready keeps its old zone in the plan, whatever its card says.
+    let is_mixed = || {
+        known.iter().any(|(card, _)| stays(card.node) && !is_default(&card.site))
+            && members.iter().any(|member| stays(member.node) && is_default(&member.site))
+    };
     if current.members().iter().all(|member| is_default(&member.site)) && is_mixed() {
         members.iter_mut().for_each(|member| member.site.zone.0 = DEFAULT_ZONE.into());
     }
@@ -525,6 +537,17 @@ pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
     repairing.chain(placement.layout().lost().iter().copied()).collect()
 }
 
+/// Returns the other members that have only just started.
+pub fn starting(me: NodeId, placement: &Placement, view: &ClusterView) -> impl Iterator<Item = NodeId> {
+    let others = placement.layout().nodes().filter(move |&node| node != me && view.usable(node));
+    others.filter(|&node| view.heartbeat(node) < STARTING_BEATS)
+}
+
+/// Returns the nodes whose copies a removal must not rely on.
+fn unproven(me: NodeId, placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
+    incomplete(placement, view).into_iter().chain(starting(me, placement, view)).collect()
+}
+
 /// Returns whether giving up `node`, which is down, may lose acknowledged writes. `lost` lists it and the
 /// [`incomplete`] nodes. The writes are at risk if a slot loses a majority of its replicas, or if its other replicas
 /// are down too, because they may return with empty disks.
@@ -537,7 +560,7 @@ pub fn needs_force(
     placement.loses_majority(lost) || placement.lacks_standby(node, |it| usable(it) && !lost.contains(&it))
 }
 
-/// Returns the orders that can be carried out now. `lost` lists the [`incomplete`] nodes.
+/// Returns the orders that can be carried out now. `lost` lists the [`unproven`] nodes.
 fn ready(
     mut orders: SortedMap<NodeId, Order>,
     placement: &Placement,
@@ -685,16 +708,38 @@ mod tests {
         let members = [(1, "a"), (2, "a"), (3, "b")].map(member);
         let first = Layout::new(1, 3, members[..2].into()).expect("a valid layout");
         let second = first.next(3, members.into(), Vec::new()).expect("a valid layout");
-        assert!(!has_only_copy(NodeId(2), &second.clone().into()));
+        assert!(!has_only_copy(NodeId(2), &second.clone().into(), &Bench::new(1).view));
         let history = History::from(first).followed_by(second).expect("there is room");
-        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &history)), [true, false]);
+        assert_eq!(
+            [2, 3].map(|node| has_only_copy(NodeId(node), &history, &Bench::new(1).view)),
+            [true, false]
+        );
+    }
+
+    #[test]
+    fn a_sole_member_has_the_only_copy_until_a_new_member_has_fetched_it() {
+        let members = [2, 3, 4].map(|node| Member::new(NodeId(node), card(1).site, 1, node));
+        let first = Layout::new(1, 3, members[..1].into()).expect("a valid layout");
+        let second = first.next(3, members.into(), Vec::new()).expect("a valid layout");
+        let history = History::from(first).followed_by(second).expect("there is room");
+        let mut bench = Bench::new(4);
+        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &history, &bench.view)), [true, false]);
+        bench.hear(NodeId(3), Standing { whole: history.id(), ..Standing::default() });
+        assert!(!may_have_only_copy(NodeId(2), &history, &bench.view));
+
+        let members = [2, 3, 4, 5, 6].map(|node| Member::new(NodeId(node), card(1).site, 1, node));
+        let first = history.layouts()[0].clone();
+        let second = first.next(5, members.into(), Vec::new()).expect("a valid layout");
+        let history = History::from(first).followed_by(second).expect("there is room");
+        bench.hear(NodeId(3), Standing { whole: history.id(), ..Standing::default() });
+        assert!(may_have_only_copy(NodeId(2), &history, &bench.view), "three of five replicas are empty");
     }
 
     #[test]
     fn with_one_replica_per_key_every_member_has_an_only_copy() {
         let members = || [1, 2].map(|node| Member::new(NodeId(node), card(1).site, 1, node)).into();
         let history = |n| History::from(Layout::new(1, n, members()).expect("a valid layout"));
-        assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &history(n))), [true, false]);
+        assert_eq!([1, 2].map(|n| has_only_copy(NodeId(2), &history(n), &Bench::new(1).view)), [true, false]);
         let lowered = history(2).newest().next(1, members(), Vec::new()).expect("a valid layout");
         let changing = history(2).followed_by(lowered).expect("there is room");
         let view = Bench::new(2).view;

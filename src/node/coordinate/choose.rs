@@ -8,12 +8,10 @@
 //! Most requests can safely double as probes, because they also go to other nodes. A forwarded write cannot, so a node
 //! that has been avoided is probed with a `Fetch`.
 
-use alloc::vec::Vec;
-
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
-use crate::base::sorted::OrderBy;
+use crate::base::sorted::{OrderBy, SortedSet};
 use crate::base::time::Duration;
 use crate::node::consistency::{Consistency, Durability};
 use crate::node::context::Context;
@@ -252,7 +250,7 @@ pub fn probe_untested(ctx: &mut Context) {
             && ctx.usable(node)
             && ctx.placement.is_some_and(|placement| placement.member(node).is_some())
     };
-    for node in Vec::from_iter(ctx.responses.known().filter(is_doubted)) {
+    for node in SortedSet::from_iter(ctx.responses.known().filter(is_doubted)) {
         ctx.plan_probes();
         if ctx.responses.is_untested(node, ctx.view.generation(node), ctx.config, now) {
             ctx.fact(Fact::PeerProbed);

@@ -436,7 +436,7 @@ fn passes_on(why: Rejection, way: &Way, route: &Route, consistency: &Consistency
     }
 }
 
-/// Rejects a request whose key, value or edits are too long. `limit` is the configured size of the largest value.
+/// Rejects a request if any of its parts is too long. `limit` is the configured size of the largest value.
 pub fn check_sizes(request: &Request, limit: u32) -> Result<(), Rejection> {
     if !key_is_valid(&request.key) {
         return Err(Rejection::KeyLength { max: KEY_MAX as u32 });
@@ -451,7 +451,7 @@ pub fn check_sizes(request: &Request, limit: u32) -> Result<(), Rejection> {
     if request.command.value_bytes() > value_max {
         return Err(Rejection::ValueLength { max: limit });
     }
-    Ok(())
+    request.command.context_fits().ok_or(Rejection::Context)
 }
 
 /// Returns whether a register read requires fewer than a majority of the `n` replicas. Such a read may return a stale

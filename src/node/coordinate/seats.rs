@@ -156,8 +156,15 @@ impl Inquiry<'_> {
             let targets = if is_near(node) { replicas } else { &awaited };
             targets.iter().any(|&replica| known.keeps(node, replica))
         };
-        let all =
-            || placement.fallbacks(slot).filter(|&node| keeps(node) && self.reach.includes(node, slot, ctx));
+        // A node keeps its hints when it leaves.
+        let is_leaver =
+            |node: &NodeId| placement.layout().member(*node).is_none() && !replicas.contains(node);
+        let leavers =
+            || core::iter::once_with(|| known.of(replicas.iter().copied())).flatten().filter(is_leaver);
+        let all = || {
+            let candidates = placement.fallbacks(slot).chain(leavers());
+            candidates.filter(|&node| keeps(node) && self.reach.includes(node, slot, ctx))
+        };
         // Requests from this vicinity have left their hints on its first node, and all others on the first of the ring.
         let nearest = self.vicinity.0.and_then(|_| all().find(|&node| is_near(node)));
         let keepers = nearest.into_iter().chain(all().filter(|&node| Some(node) != nearest));

@@ -199,6 +199,16 @@ fn a_write_received_by_a_non_replica_is_forwarded_once() {
 }
 
 /// Without a limit, nodes with different layouts could forward a request in a loop forever.
+/// The recipient would find the frame invalid and close the connection.
+#[test]
+fn a_context_that_is_too_long_to_forward_is_rejected_at_once() {
+    let checked = [2 * VALUE_MAX, 2 * VALUE_MAX + 1].map(|length| {
+        let command = Command::Delete { context: Some(Bytes::from(alloc::vec![0; length])) };
+        check_sizes(&Request { key: "key".into(), command, options: Options::default(), id: None }, 1)
+    });
+    assert_eq!(checked, [Ok(()), Err(Rejection::Context)]);
+}
+
 #[test]
 fn a_write_is_forwarded_a_bounded_number_of_times() {
     let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));

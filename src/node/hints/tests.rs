@@ -134,7 +134,7 @@ fn at_the_limit_on_their_number_hints_are_only_displaced_or_overwritten() {
             keep(&mut hints, &mut bench, target, &key);
             let replies: Vec<_> = bench.sent().into_iter().chain(bench.sync()).collect();
             assert_eq!(replies, [(PEER, Message::Hinted { op: OP, durable, beside: None })]);
-            assert_eq!((hints.targets(), hints.index.weight()), ([NodeId(3)].into(), hints_max));
+            assert_eq!((hints.targets(ME, None), hints.index.weight()), ([NodeId(3)].into(), hints_max));
         }
         assert!(bench.replica.refused_hint.is_some() && !bench.act(|_, ctx| hints.has_room(ctx)));
     }
@@ -155,7 +155,7 @@ fn a_requested_hint_displaces_only_unrequested_hints() {
         keep(&mut hints, &mut bench, target, &key);
         let replies: Vec<_> = bench.sent().into_iter().chain(bench.sync()).collect();
         assert_eq!(replies, [(PEER, Message::Hinted { op: OP, durable, beside: None })]);
-        assert_eq!(hints.targets(), [targets[1]]);
+        assert_eq!(hints.targets(ME, None), [targets[1]]);
     }
 }
 
@@ -404,7 +404,7 @@ fn a_target_is_optional_until_a_quorum_may_rely_on_one_of_its_hints() {
     let target = bench.others(&key)[0];
     for (op, listed) in [(NO_REPLY, optional(target)), (OP, target), (NO_REPLY, target)] {
         bench.act(|replica, ctx| hints.on_hint((PEER, op), target, &key, &written("value"), replica, ctx));
-        assert_eq!(hints.targets(), [listed]);
+        assert_eq!(hints.targets(ME, None), [listed]);
     }
 }
 

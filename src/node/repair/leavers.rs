@@ -75,10 +75,9 @@ impl Leavers {
         };
         let has_joined = |node| before.layouts()[0].member(node).is_some();
         let is_given_up = |history: &History, node| is_lost(history, node) && has_joined(node);
-        // A layout that this node has missed may have given a node up. An outsider can do without guessing, because
-        // it inherits the list when it joins.
-        let has_missed = after.versions().1 > before.versions().0.saturating_add(1);
-        let known = Some(before.nodes()).filter(|nodes| !has_missed || nodes.contains(&ctx.me()));
+        // While this node was away, a node may have been given up, or may have reported and stopped. An outsider can do
+        // without guessing, because it inherits the list when it joins.
+        let known = Some(before.nodes()).filter(|nodes| nodes.contains(&ctx.me()));
         for node in known.into_iter().flatten().filter(|&it| it != ctx.me() && !is_given_up(before, it)) {
             if is_given_up(after, node) {
                 self.nodes.remove(&node);

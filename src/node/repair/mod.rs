@@ -25,6 +25,7 @@ pub mod comparison;
 pub mod damage_age;
 pub mod deliveries;
 pub mod forecast;
+mod hint_salvage;
 pub mod holdup;
 pub mod late_frames;
 pub mod leavers;
@@ -59,6 +60,7 @@ use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
 use crate::node::repair::deliveries::Deliveries;
+use crate::node::repair::hint_salvage::IsPending;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
@@ -165,9 +167,9 @@ impl Repair {
     }
 
     /// Advances the repair of a table. Once it has ended, the next table does not have to wait for a round.
-    pub fn advance_table(&mut self, replica: &mut Replica, ctx: &mut Context) {
+    pub fn advance_table(&mut self, is_pending: IsPending, replica: &mut Replica, ctx: &mut Context) {
         let has_ended = self.table.file().is_some_and(|file| !replica.store.engine.is_suspect(file.number));
-        self.table.advance(&mut self.rebuild, replica, ctx);
+        self.table.advance(&mut self.rebuild, is_pending, replica, ctx);
         if has_ended {
             self.repair_tables(replica, ctx);
         }

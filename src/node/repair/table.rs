@@ -15,9 +15,9 @@
 //! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
 //!   that no other replica has received. Such a write may have been acknowledged if its other copy is in a hint.
 //!   Querying the replicas would not reveal the write, so the node switches to new actors.
-//! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
-//!   then delivers the hinted write to its target. The node can recreate its notes: it writes the members' descriptions
-//!   again, including its own, and refetches any slots whose record it has lost.
+//! - **Hints and notes** have no replicas. The node [salvages](HintSalvage) the hints that it can read and drops the
+//!   others. Merkle repair then delivers the hinted write to its target. The node can recreate its notes: it writes the
+//!   members' descriptions again, including its own, and refetches any slots whose record it has lost.
 //! - **A transient read error does not destroy data.** The node waits a minute for read errors to pass
 //!   ([`DamageAge`]), and it rereads the damaged ranges before rewriting the table.
 //! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy, except
@@ -31,10 +31,9 @@
 //! - **A node that is rebuilding a lost disk** does not wait for a slot that it has yet to rebuild, because the rebuild
 //!   will fetch that slot again. The rebuild cannot store a damaged key, so two such nodes would wait for each other.
 //!
-//! Limitations: the repair also drops intact hints in older tables, unless the damaged table's filter rules them out.
-//! The node repairs one table at a time. While another replica of the affected slots is down, this node cannot serve
-//! the damaged keys. If one source gains some affected slots and gives up others in a change that ends during the
-//! repair, the repair can miss a write that has just moved, until Merkle repair delivers it.
+//! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
+//! cannot serve the damaged keys. If one source gains some affected slots and gives up others in a change that ends
+//! during the repair, the repair can miss a write that has just moved, until Merkle repair delivers it.
 
 use alloc::vec::Vec;
 
@@ -48,9 +47,11 @@ use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::damage_age::{DamageAge, READ_ERRORS_PASS};
+use crate::node::repair::hint_salvage::{HintSalvage, IsPending};
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::reindex::Reindex;
 use crate::node::repair::swept::Absences;
+use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{Replica, fence, keyspace, pages};
 use crate::node::restoring::is_rebuilding;
 use crate::node::timer::Timer;
@@ -89,8 +90,11 @@ struct TableRepairTask {
     oldest: u32,
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
-    /// Whether that scan has begun. It then has its own timer.
+    hints: HintSalvage,
+    /// Whether the scans for local versions and hints have begun. They then have their own timer.
     is_salvaging: bool,
+    /// The most tables that have been damaged at once during those scans, which skip all damaged blocks.
+    damaged_tables: u64,
     refetch: Refetch,
     /// The sources that fetch an affected slot. They come after the others. Otherwise, such a source could answer
     /// before it has the slot's data, and the old replica could answer after it has given up the slot.
@@ -222,8 +226,10 @@ impl TableRepair {
             // The repair may have waited long for another source, and the errors may have passed in the meantime.
             let gap_max = Duration::from_millis(ctx.config.limits.read_errors_millis / 2)
                 .max(ctx.config.exchange_every.saturating_mul(2));
-            self.source_errors =
-                Some((table, Duration(lasted.0.saturating_add(now.since(last).min(gap_max).0)), now));
+            // A repair whose every attempt takes that long must not wait for ever, though.
+            let is_new = now.since(last) > gap_max && self.age.of(table, now) < READ_ERRORS_PASS;
+            let lasted = if is_new { 0 } else { lasted.0.saturating_add(now.since(last).min(gap_max).0) };
+            self.source_errors = Some((table, Duration(lasted), now));
         }
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {
@@ -241,7 +247,13 @@ impl TableRepair {
     /// Tells the engine to rewrite the damaged table once every page has arrived and no compaction is running.
     /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
     /// driver.
-    pub fn advance(&mut self, rebuild: &mut Rebuild, replica: &mut Replica, ctx: &mut Context) {
+    pub fn advance(
+        &mut self,
+        rebuild: &mut Rebuild,
+        is_pending: IsPending,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
         let Some(job) = &mut self.task else { return };
         let is_patient = self.age.of(job.suspect.table, ctx.now.mono) < READ_ERRORS_PASS;
         if !replica.store.engine.is_suspect(job.suspect.table) {
@@ -249,10 +261,15 @@ impl TableRepair {
             ctx.fact(Fact::DamageRepaired);
             return;
         }
-        if job.refetch.found().is_some() && !core::mem::replace(&mut job.is_salvaging, true) {
-            job.salvage(replica, ctx);
+        if replica.store.engine.damaged_tables() < job.damaged_tables {
+            // A compaction has read a block that the salvage could not, and the new table would delete its keys.
+            self.task = None;
+            return ctx.fact(Fact::RepairRestarted);
         }
-        if replica.store.engine.is_rewriting() || job.refetch.found().is_none() || !job.unread.is_empty() {
+        if job.refetch.found().is_some() && !core::mem::replace(&mut job.is_salvaging, true) {
+            job.salvage(is_pending, replica, ctx);
+        }
+        if replica.store.engine.is_rewriting() || job.refetch.found().is_none() || !job.has_salvaged() {
             return;
         }
         let is_waiting = self.task.as_ref().is_some_and(|job| self.outwaits_errors(job, replica, ctx));
@@ -276,27 +293,39 @@ impl TableRepair {
             return; // After a crash, the saved trees would still describe the data that the repair replaces.
         }
         let (suspect, is_shared) = (job.suspect.clone(), job.refetch.is_shared());
+        if self.rewrite(&suspect, &entries, replica, ctx) && is_shared {
+            ctx.fact(Fact::DamageShared);
+            if ctx.identity.loss().is_some() {
+                // The rebuild may already have copied keys that the new table lacks.
+                rebuild.restart();
+            }
+        }
+    }
+
+    /// Starts to replace the damaged blocks with `entries`. Returns false if that has to wait or is no longer needed.
+    fn rewrite(
+        &mut self,
+        suspect: &Suspect,
+        entries: &[(Bytes, Bytes)],
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> bool {
         // Read the damaged ranges once more. The replicas that replied may have lost their copies, and this is the last
         // chance to salvage the original data.
         if self.check_again(replica, ctx) {
-            return;
+            return false;
         }
         if self.renewed_for.replace(suspect.table) != Some(suspect.table) {
             // A crash must not leave the new table together with the old actors.
-            return replica.numbering.end_life();
+            replica.numbering.end_life();
+            return false;
         }
         if self.task.as_ref().is_some_and(|task| !task.withdraw_floor(replica, ctx)) {
-            return;
+            return false;
         }
-        match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
-            Ok(()) => {
-                ctx.fact(Fact::RewriteStarted);
-                ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
-                if is_shared && ctx.identity.loss().is_some() {
-                    // The rebuild may already have copied keys that the new table lacks.
-                    rebuild.restart();
-                }
-            }
+        let started = replica.store.engine.repair(suspect, entries, ctx.disk);
+        match started {
+            Ok(()) => ctx.fact(Fact::RewriteStarted),
             Err(RepairError::Busy) => {}
             // The next round starts over with the remaining damage.
             Err(_) => {
@@ -304,11 +333,15 @@ impl TableRepair {
                 ctx.fact(Fact::RepairRestarted);
             }
         }
+        started.is_ok()
     }
 
     /// Continues the scan of this node's own data.
-    pub fn salvage(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        self.task.iter_mut().filter(|job| job.is_salvaging).for_each(|job| job.salvage(replica, ctx));
+    pub fn salvage(&mut self, is_pending: IsPending, replica: &mut Replica, ctx: &mut Context) {
+        self.task
+            .iter_mut()
+            .filter(|job| job.is_salvaging)
+            .for_each(|job| job.salvage(is_pending, replica, ctx));
     }
 
     /// Returns whether the rewrite depends on a new life, which must then be recorded even if the disk is full.
@@ -380,11 +413,13 @@ impl TableRepairTask {
         let fetchers = refetch.open().filter(fetches).collect();
         Some(TableRepairTask {
             tag: ctx.begin_question(),
+            hints: HintSalvage::new(&suspect),
             suspect,
             layout: placement.id().number(),
             oldest: placement.history().versions().1,
             unread: parts,
             is_salvaging: false,
+            damaged_tables: 0,
             refetch,
             fetchers,
             absences: Absences::default(),
@@ -480,19 +515,43 @@ impl TableRepairTask {
             .any(|slot| sources(slot, me, placement).all(|node| may_lack(node, slot)))
     }
 
-    /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's
-    /// other tables, which the new table will shadow, and may never have reached the other replicas. The range can span
-    /// most of the store, so the scan proceeds like a [cleanup].
-    fn salvage(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let Some(part) = self.unread.last().cloned().filter(|_| !self.refetch.is_too_large()) else { return };
+    fn has_salvaged(&self) -> bool {
+        self.unread.is_empty() && self.hints.is_complete()
+    }
+
+    /// Reads one page of what this node's other tables hold in the damaged ranges, because the new table will shadow
+    /// those entries. The ranges can span most of the store, so the scan proceeds like a [cleanup].
+    fn salvage(&mut self, is_pending: IsPending, replica: &mut Replica, ctx: &mut Context) {
+        if self.refetch.is_too_large() {
+            return;
+        }
+        let has_read = match self.unread.last().cloned() {
+            Some(part) => self.salvage_versions(part, &mut replica.store, ctx).ok(),
+            None => self.hints.scan(&self.suspect, is_pending, &mut replica.store, ctx).ok(),
+        };
+        self.damaged_tables = self.damaged_tables.max(replica.store.engine.damaged_tables());
+        match has_read {
+            None => cleanup::resume_slowly(Timer::Salvage, ctx),
+            Some(false) => cleanup::wait_for_disk(Timer::Salvage, ctx),
+            Some(true) if self.has_salvaged() => {}
+            Some(true) => cleanup::resume_later(Timer::Salvage, Duration::ZERO, 0, replica, ctx),
+        }
+    }
+
+    /// Adds one page of older versions to the refetched data. They may never have reached the other replicas. Returns
+    /// false while the disk is loading the page.
+    fn salvage_versions(
+        &mut self,
+        part: Part,
+        store: &mut Store,
+        ctx: &mut Context,
+    ) -> Result<bool, StoreError> {
         let (to, limits) = (part.to.clone(), &ctx.config.limits);
         let size = ScanSize { entries: limits.refetch_entries, bytes: limits.refetch_bytes };
-        if !pages::prefetch_page(&mut replica.store, &part, &|_| true, size, ctx.disk) {
-            return cleanup::wait_for_disk(Timer::Salvage, ctx);
+        if !pages::prefetch_page(store, &part, &|_| true, size, ctx.disk) {
+            return Ok(false);
         }
-        let Ok(content) = pages::gather(&mut replica.store, part, &|_| true, limits, ctx.disk) else {
-            return cleanup::resume_slowly(Timer::Salvage, ctx);
-        };
+        let content = pages::gather(store, part, &|_| true, limits, ctx.disk)?;
         for (key, siblings) in content.entries.into_iter().filter(|(key, _)| may_have_had(&self.suspect, key))
         {
             self.refetch.add(key, &siblings);
@@ -500,9 +559,7 @@ impl TableRepairTask {
         ctx.out.facts.extend(self.refetch.is_too_large().then_some(Fact::DamageTooLarge));
         self.unread.pop();
         self.unread.extend(content.next.map(|from| Part { from, to }));
-        if !self.unread.is_empty() {
-            cleanup::resume_later(Timer::Salvage, Duration::ZERO, 0, replica, ctx);
-        }
+        Ok(true)
     }
 
     /// Returns the replacements for the damaged entries, or `None` if the repair cannot be completed yet.
@@ -518,7 +575,7 @@ impl TableRepairTask {
             let left = screened.as_ref().unwrap_or(siblings);
             (!left.is_empty()).then(|| keyspace::entry(key, left))
         });
-        Some(entries.filter(|(key, _)| self.suspect.contains(key)).collect())
+        Some(entries.filter(|(key, _)| self.suspect.contains(key)).chain(self.hints.entries()).collect())
     }
 }
 

@@ -383,15 +383,15 @@ impl Sweep {
                 self.progress.known = series;
                 ctx.fact(Fact::SweepEnded);
             }
-            // If the floor cannot be recorded now, the next round retries.
-            _ => {
+            // If the floor cannot be recorded now, the log keeps the earlier record, and the next round retries.
+            earlier => {
                 if series > replica.store.floor.series() {
                     // Without the note, a restart merely costs some repairs.
                     let _ = replica.store.write(keyspace::REMOVAL, &(series, ctx.now.wall), ctx.disk);
                 }
                 let floor = Floor::new(series, replica.completeness.complete_slots(series, ctx));
                 let position = floor.record(&mut replica.store.engine, ctx.disk);
-                self.recorded = position.ok().map(|position| (floor, position));
+                self.recorded = position.ok().map(|position| (floor, position)).or(earlier);
             }
         }
     }
@@ -605,6 +605,19 @@ mod tests {
             ctx.end_op(op, deadline);
             sweep.round(|_| true, replica, ctx);
             assert_eq!(sweep.progress().numbered, ctx.identity.series);
+        });
+    }
+
+    /// After a restart, the record would cover slots that have moved in the meantime.
+    #[test]
+    fn a_first_floor_that_never_takes_effect_leaves_no_record() {
+        let mut bench = Bench::new(3);
+        let mut sweep = Sweep::new(0, bench.now.mono);
+        bench.act(|replica, ctx| {
+            sweep.raise_floor(2, replica, ctx);
+            assert_eq!(Floor::load(&mut replica.store.engine, ctx.disk).series(), 2);
+            sweep.compare_again(&mut replica.store);
+            assert_eq!(Floor::load(&mut replica.store.engine, ctx.disk).series(), 0);
         });
     }
 

@@ -91,6 +91,7 @@ pub fn describe(look: Look, status: &Status, outage: Outage, now: Instant) -> Va
         status.members.iter().map(|member| describe_member(member, status.node, look)).collect();
     json!({
         "node": status.node.to_string(),
+        "generation": status.generation.count,
         "layout": status.layout,
         "founders": look.config().founders,
         "replicas": placement.map(|placement| placement.layout().n),
@@ -154,7 +155,7 @@ fn describe_member(member: &MemberStatus, me: NodeId, look: Look) -> Value {
         "rebuilding": look.placement().is_some_and(|it| is_rebuilding(member.node, it, look.view())),
         "awaited": member.is_awaited,
         "needs_force": look.needs_force(member.node),
-        "only_copy": look.placement().is_some_and(|it| may_have_only_copy(member.node, it.history())),
+        "only_copy": look.placement().is_some_and(|it| may_have_only_copy(member.node, it.history(), look.view())),
         "join": member.standing.join.name(),
         "old_data": member.standing.has_old_data,
         "busy_percent": member.standing.load.busy,
@@ -230,7 +231,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     };
     let is_forced = !orders.gone.is_empty()
         || orders.nodes.values().any(|order| *order == Order::ForceLeave)
-        || after.layout().lost().iter().any(|&node| has_only_copy(node, before.history()));
+        || after.layout().lost().iter().any(|&node| has_only_copy(node, before.history(), look.view()));
     let short = ranges(|slot| look.copies(slot).min(up(after.replicas(slot))) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,

@@ -82,11 +82,12 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
 }
 
 fn log_rebuild(generation: u32, look: Look) {
-    if look.placement().map_or(look.config().n, |placement| placement.layout().n) == 1 {
+    if look.placement().map_or(look.config().n.into(), |placement| placement.oldest().layout().copies()) == 1
+    {
         warn!(
             generation,
-            "this node has also run with a different data directory or a newer copy of this one. With N = 1, no \
-             other node has the writes that were stored there, if any"
+            "this node has also run with a different data directory or a newer copy of this one. No other \
+             node has the writes that were stored there, if any"
         );
     } else {
         info!(

@@ -312,6 +312,11 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
             "ERR {node} is not responding, but the other members have not confirmed that it is down: try again in a \
              few seconds, or ask another member"
         ),
+        Order::Leave if !look.is_usable(node) && !look.needs_force(node) && look.has_starting_members() => {
+            format!(
+                "ERR {node} is down, and another member has only just started: try again in a few seconds"
+            )
+        }
         Order::Leave if !look.is_usable(node) => format!(
             "ERR {node} is down and may have data that no other node has: restart it, or abandon that data with \
              REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"

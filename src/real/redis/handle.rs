@@ -348,6 +348,8 @@ impl Handle {
                     }
                     Outcome::Typed { view, .. } => Some(view.holds()),
                     Outcome::Rejected(Rejection::Type { .. }) => continue,
+                    // A majority may have no room to complete a proposal, and a listing is how an operator makes room.
+                    Outcome::Rejected(Rejection::Timeout { .. }) if inbox.strong().cover(key) => continue,
                     failure => return Err(reply::error(&failure)),
                 };
                 listed.keys.retain(|(other, _)| other != key);

@@ -26,7 +26,7 @@ const STATUS: &str = "KV.CLUSTER STATUS";
 const DECISION: Duration = Duration::from_secs(10);
 const OVERTAKEN: &str = "another change took effect first or a member went down, so the requested change was \
                          withdrawn: check `kvnode cluster status`, and repeat the command if it is still needed";
-const UNKNOWN: &str = "the node has stopped answering, but the change may still take effect: check \
+const UNKNOWN: &str = "the node has stopped answering or restarted, but the change may still take effect: check \
                        `kvnode cluster status` before you order another";
 
 /// A `kvnode cluster` subcommand.
@@ -59,15 +59,20 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
 fn order(node: &Remote, line: &str, ask: impl Fn(&str) -> io::Result<Value>) -> io::Result<Value> {
     let failed = |why| io::Error::other(format!("{node}: {why}"));
     // A node that cannot be reached at all fails here, so any later silence leaves the outcome open.
-    let asked = ask(STATUS)?["node"].take();
+    let asked = ask(STATUS)?;
     let plan = ask(line).map_err(|error| if is_refusal(&error) { error } else { failed(UNKNOWN) })?;
     let began = Instant::now();
     loop {
         match ask(STATUS) {
             Ok(status) if status["pending"] != true && is_carried_out(&plan, &status) => return Ok(plan),
             // Once a member has been removed, another member of its process answers, and may not know that yet.
-            Ok(status) if status["pending"] != true && status["node"] == asked => {
-                return Err(failed(OVERTAKEN));
+            Ok(status) if status["pending"] != true && status["node"] == asked["node"] => {
+                // A restart erases the order, but the members complete a change that one of them has voted for.
+                return Err(failed(if status["generation"] == asked["generation"] {
+                    OVERTAKEN
+                } else {
+                    UNKNOWN
+                }));
             }
             _ if began.elapsed() < DECISION => thread::sleep(DECISION / 50),
             Ok(_) => return Err(failed(PENDING)),
@@ -141,6 +146,19 @@ mod tests {
             order(&Remote::from(SocketAddr::from(([127, 0, 0, 1], 1))), "KV.CLUSTER REMOVE a", ask).is_ok()
         };
         assert_eq!(["a", "b"].map(outcome), [false, true]);
+    }
+
+    #[test]
+    fn an_order_that_a_restart_has_erased_may_still_take_effect() {
+        let outcome = |generation| {
+            let replies =
+                [json!({ "generation": 1 }), json!({ "layout": 2 }), json!({ "generation": generation })];
+            let asked = Cell::new(0);
+            let ask = |_: &str| Ok(replies[asked.replace(asked.get() + 1)].clone());
+            let node = Remote::from(SocketAddr::from(([127, 0, 0, 1], 1)));
+            order(&node, "KV.CLUSTER UPDATE", ask).map_err(|error| error.to_string())
+        };
+        assert_eq!([1, 2].map(outcome), [OVERTAKEN, UNKNOWN].map(|why| Err(format!("127.0.0.1:1: {why}"))));
     }
 
     #[test]

@@ -48,7 +48,7 @@ fn examine(simulation: &mut Simulation) -> Check {
     let (began, period) = (simulation.world.now(), period(simulation.world.scenario()));
     let known = simulation.judge.violations().len();
     let unrest = wait(simulation, period, WITHIN.max(period.saturating_mul(8)), |world, activity| {
-        activity.excess().or_else(|| status::first_error(world))
+        activity.excess().or_else(|| status::first_error(world)).or_else(|| status::first_stale_doubt(world))
     });
     let took = simulation.world.now().since(began);
     let unrest = unrest.or_else(|| kill(simulation));

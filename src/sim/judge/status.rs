@@ -23,6 +23,23 @@ pub fn first_error(world: &World) -> Option<Finding> {
     })
 }
 
+/// Returns the first node that would still route a request around a healthy member. Any network or disk that is slow
+/// enough to make a response late excuses that.
+pub fn first_stale_doubt(world: &World) -> Option<Finding> {
+    let (scenario, timeout) = (world.scenario(), world.scenario().nodes[0].consistency.timeout);
+    let is_fast =
+        scenario.network.latency_max < timeout.divided(100) && scenario.disk.sync_max < timeout.divided(8);
+    world.hosts().iter().filter(|_| is_fast).find_map(|host| {
+        let (look, now) = (host.node.as_ref()?.node().look(), host.clock.read(world.now()).mono);
+        // A simulated stop is called off if its fault ends while the node is still finishing its requests.
+        let mut peers =
+            look.placement()?.layout().nodes().filter(|&node| node != host.id() && !look.is_stopping(node));
+        let peer = peers.find(|&node| look.is_in_doubt(node) || look.is_overdue(node, now))?;
+        let text = format!("{} still expects no timely response from {peer}", host.id());
+        Some(Finding::new("stale-doubt", text).on([host.id(), peer]).at(world.now()))
+    })
+}
+
 fn error_of(look: Look, own: &Host, world: &World) -> Option<String> {
     let (status, placement) = (look.status(), look.placement()?);
     let running = |node| world.hosts().iter().find(|host| host.is_up() && host.id() == node);

@@ -19,10 +19,9 @@ use crate::storage::job::write::RepairInput;
 use crate::storage::levels::ManifestEdit;
 use crate::storage::manifest::CURRENT;
 use crate::storage::memtable::Memtable;
-use crate::storage::table::TableMeta;
 use crate::storage::table::pages::Pages;
-use crate::storage::table::reader;
 use crate::storage::table::suspect::Suspect;
+use crate::storage::table::{TableMeta, filter, reader};
 
 /// The most calls to [`Engine::scrub`] that a rotation takes. With one call per minute, this is a week.
 const ROTATION_MAX: usize = 7 * 24 * 60;
@@ -125,9 +124,17 @@ impl Engine {
         whole.len()
     }
 
-    /// Returns whether a repair may drop an entry for `key`. The cache may still hold a copy of its damaged block.
+    /// Returns whether a repair may drop the newest entry for `key`. The cache may still hold its damaged block.
     pub fn is_at_risk(&mut self, key: &[u8], disk: &mut dyn Disk) -> bool {
-        self.suspects(disk).iter().chain(self.under_repair()).any(|suspect| suspect.affects(key))
+        let (suspects, hash) = (self.suspects(disk), filter::hash(key));
+        let affected = suspects.iter().chain(self.under_repair()).filter(|suspect| suspect.affects(key));
+        let damaged: Vec<u64> = affected.map(|suspect| suspect.table).collect();
+        if damaged.is_empty() || self.memtables().any(|table| table.get(key, hash).is_some()) {
+            return false;
+        }
+        let mut pages = Pages::new(disk, Some(&mut self.cache));
+        let mut newer = self.levels.candidates(key).take_while(|table| !damaged.contains(&table.number));
+        !newer.any(|table| matches!(reader::find(table, key, hash, <[u8]>::len, &mut pages), Ok(Some(_))))
     }
 
     /// Returns whether a repair is about to replace a table. Until then, reads may still find the data that it drops.

@@ -6,15 +6,14 @@ use crate::node::replica::store::Store;
 use crate::node::request::{Alteration, Command, Request};
 use crate::quorum::register::Poll;
 
-/// Returns whether this node has no space for `request`, and the other replicas with space are too few for a majority.
+/// Returns whether the replicas with space for `request` are too few for a majority, although enough are usable.
 /// Deletes are always attempted, because gossip does not tell a full disk from one that still stores them.
 pub fn is_lacking(request: &Request, poll: &Poll, store: &mut Store, ctx: &mut Context) -> bool {
     let is_full = store.engine.is_full();
-    if !is_full && !store.engine.is_short_of_space() {
-        return false;
-    }
-    let (with_space, needed) =
-        poll.usable(|node| node != ctx.me() && ctx.usable(node) && ctx.view.standing(node).load.has_space());
+    let (with_space, needed) = poll.usable(|node| match node == ctx.me() {
+        true => !is_full && !store.engine.is_short_of_space(),
+        false => ctx.usable(node) && ctx.view.standing(node).load.has_space(),
+    });
     if with_space >= needed {
         return false;
     }

@@ -112,7 +112,7 @@ pub fn must_catch_up(
     let quorum = write_quorum(route, consistency, ctx)?;
     let needs_replicas = quorum.shortfall().is_some();
     // Even if this node's copy is a quorum, a stand-in may have acknowledged a write in its place.
-    let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind(route, ctx);
+    let needs_hints = || consistency.sloppy && command.needs_latest() && is_behind(command, route, ctx);
     (needs_replicas || needs_hints()).then_some(quorum)
 }
 
@@ -126,8 +126,8 @@ fn wants_other_copies(command: &Command, route: &Route, consistency: &Consistenc
     // A usable replica counts even if it has been silent for a moment, because it may well acknowledge the removal.
     let may_miss_its_effect = || command.needs_latest() && has_usable_peer(route, ctx);
     match command {
-        Command::Edit { .. } => is_strict || may_miss_its_effect() || is_behind(route, ctx),
-        Command::Delete { context: None } => is_strict || is_behind(route, ctx),
+        Command::Edit { .. } => is_strict || may_miss_its_effect() || is_behind(command, route, ctx),
+        Command::Delete { context: None } => is_strict || is_behind(command, route, ctx),
         // A sloppy put asks for the expiry time in a separate query (`depends_on_lifetime`).
         Command::Put { expiry: Expiry::Keep, .. } => is_strict,
         _ => false,
@@ -135,8 +135,8 @@ fn wants_other_copies(command: &Command, route: &Route, consistency: &Consistenc
 }
 
 /// Returns whether this node knows that it has missed writes, and can ask another node for them.
-fn is_behind(route: &Route, ctx: &Context) -> bool {
-    ctx.awaits_hints(ctx.me()) && can_ask(route, ctx)
+fn is_behind(command: &Command, route: &Route, ctx: &Context) -> bool {
+    ctx.awaits_hints(ctx.me()) && can_ask(command, route, ctx)
 }
 
 /// Returns whether another replica of the key is usable, although it may be silent.
@@ -146,8 +146,9 @@ fn has_usable_peer(route: &Route, ctx: &Context) -> bool {
 
 /// Returns whether another replica responds or, if no other replica is usable, a node that keeps hints does. Replicas
 /// that are usable but silent would delay the query, so only a [fragile](is_fragile) write waits for them.
-fn can_ask(route: &Route, ctx: &Context) -> bool {
-    let inquiry = Inquiry { reach: Reach::Responsive, vicinity: Vicinity::ANYWHERE, doubted: None };
+fn can_ask(command: &Command, route: &Route, ctx: &Context) -> bool {
+    let reach = if command.needs_latest() { Reach::Patient } else { Reach::Responsive };
+    let inquiry = Inquiry { reach, vicinity: Vicinity::ANYWHERE, doubted: None };
     route.placement.replicas(route.slot).iter().any(|&node| node != ctx.me() && ctx.responds(node))
         || !has_usable_peer(route, ctx) && !inquiry.keepers(route.placement, route.slot, ctx).is_empty()
 }

@@ -480,8 +480,12 @@ fn with_write<V: Value>(mut seen: Clock, before: &SiblingsOf<V>, dot: Dot) -> Cl
         true => seen.record(dot),
         false => seen.record_after(before.clock(), dot),
     }
-    // A client that never reads cannot close the gap that an unseen sibling leaves, so each write would add a dot until
-    // the context became invalid. The client no longer needs the dots that earlier writes have replaced.
+    shortened(seen, before, dot)
+}
+
+/// Keeps the context of the write `dot` valid. A client that never reads cannot close the gap that an unseen sibling
+/// leaves, so each write adds a dot. The client no longer needs the dots that earlier writes have replaced.
+fn shortened<V: Value>(mut seen: Clock, before: &SiblingsOf<V>, dot: Dot) -> Clock {
     seen.shorten_cloud(|old| old != dot && before.is_replaced(old));
     seen
 }
@@ -508,6 +512,7 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
         _ => seen.record(dot),
     }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
+    let seen = shortened(seen, before, dot);
     Numbered { siblings, dot, seen, result, again: true, restart: None, earlier: Vec::new() }
 }
 
@@ -635,6 +640,22 @@ mod tests {
             let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");
         });
+    }
+
+    #[test]
+    fn a_retry_returns_a_valid_context_even_if_the_request_had_the_longest_one() {
+        let mut siblings = written("unseen");
+        let (actor, mut seen) = (siblings.versions()[0].dot.actor, Clock::EMPTY);
+        let command = Command::put(Bytes::from("mine"), Some(Bytes::default()));
+        let request = Request { key: Bytes::from("k"), command, options: Default::default(), id: None };
+        for _ in 0..=crate::base::limits::ACTORS_MAX {
+            let dot = siblings.clock().next_dot(actor, 0);
+            let write = Write { actor, above: 0, stamp: WallTime(0), id: None };
+            siblings.put(write, Some(&seen), Some(Bytes::from("mine")));
+            seen = repeated(&siblings, &request, seen, dot).seen;
+            assert!(seen.is_valid() && seen.covers(dot));
+        }
+        assert_eq!(seen.cloud().len(), crate::base::limits::ACTORS_MAX);
     }
 
     #[test]

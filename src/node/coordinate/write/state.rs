@@ -23,6 +23,9 @@ use crate::node::request::Outcome;
 use crate::quorum::need::Knob;
 use crate::quorum::write::{Ack, WriteTally};
 
+/// A replica that has been silent for less than the timeout divided by this number may just have a hiccup.
+const HICCUP_SHARE: u64 = 8;
+
 /// An in-flight write.
 #[derive(Clone, Debug, Hash)]
 pub struct WriteOp {
@@ -159,9 +162,15 @@ impl WriteOp {
         let reports = self.tally.acks().saturating_sub(hints).saturating_sub(self.forgetful.len() as u8);
         let majority = ctx.placement.map_or(0, |placement| placement.layout().n / 2 + 1);
         let insists = || hints > 0 && (self.source == Source::Hints || self.is_plain_delete());
+        // Every lost frame leaves a hint, so on a lossy network, each crash would hold up the puts to its keys.
+        let is_hiccup = |node| {
+            let silence = ctx.responses.silent_for(node, ctx.view.generation(node), ctx.now.mono);
+            !ctx.is_in_doubt(node)
+                || silence.is_some_and(|silence| silence < self.consistency.timeout.divided(HICCUP_SHARE))
+        };
         // These conditions can last for hours, so they must not make every write wait for a disk that hangs.
         let prefers = |node| {
-            (self.tally.has_new_disk() || hints > 0 && ctx.awaits_hints(ctx.me()))
+            (self.tally.has_new_disk() || hints > 0 && ctx.awaits_hints(ctx.me()) && is_hiccup(node))
                 && !ctx.responses.ignores_writes(node, ctx.config, ctx.now.mono)
         };
         let is_awaited =

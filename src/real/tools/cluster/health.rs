@@ -92,7 +92,8 @@ pub fn damage(reply: &Value) -> String {
         format!(
             "WARNING: damaged tables on this node: {tables}. Check its disk and log. The repair needs every other \
              replica to be up.\nIf this node has the only copy, restore a backup, or give up the damaged keys with \
-             `storage.abandon_damage`.\nA layout change waits up to an hour for that copy, and then abandons it.\n"
+             `storage.abandon_damage`.\nA layout change gives them up too: at once, or after an hour of read \
+             errors.\n"
         )
     });
     own.into_iter().chain(others).collect()

@@ -132,6 +132,14 @@ fn edited(history: &[Operation]) -> SortedMap<&Bytes, Edits<'_>> {
     keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect()
 }
 
+/// Returns whether a sweep may have removed the emptied key, and with it the ID of `add`, before a retry arrived.
+fn is_retried_after_a_sweep(add: &Edit, remove: &Edit, clock: &Clock) -> bool {
+    let (Some((added, ..)), Some((removed, ..))) = (add.acknowledged, remove.acknowledged) else {
+        return false;
+    };
+    add.tries > 1 && removed.series() < added.series().min(clock.floor())
+}
+
 impl Edits<'_> {
     /// Returns the sum or the members that a reader saw. If the key could be either a counter or a set, a non-numeric
     /// value counts as a member.
@@ -233,6 +241,7 @@ impl Edits<'_> {
             } else if adds.count() == 1
                 && (first.tries == 1 || first.acknowledged.is_some() && remembers)
                 && let Some(remove) = removes.find(|remove| remove.took_out(shown.clock))
+                && !is_retried_after_a_sweep(first, remove, shown.clock)
             {
                 let text = format!("{member_text}, but its clock covers the removal: {}", remove.first);
                 found(Finding::new("member-returned", text).by(remove.first));

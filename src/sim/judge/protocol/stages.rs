@@ -55,9 +55,8 @@ impl Stages {
         let before = core::mem::replace(&mut sweeper.placement, placement.cloned());
         sweeper.stages = None;
         let Some((before, after)) = before.zip(placement) else { return };
-        // An outsider that has missed a layout cannot tell whether a node left in good order.
-        let is_informed = after.history().versions().1 <= before.id().version + 1
-            || before.history().nodes().into_iter().any(|node| host_of(node) == Some(host));
+        // An outsider learns of the leavers when it joins.
+        let is_informed = before.history().nodes().into_iter().any(|node| host_of(node) == Some(host));
         for node in
             before.layout().nodes().filter(|&node| is_informed && after.layout().member(node).is_none())
         {
