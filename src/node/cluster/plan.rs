@@ -718,21 +718,16 @@ mod tests {
 
     #[test]
     fn a_sole_member_has_the_only_copy_until_a_new_member_has_fetched_it() {
-        let members = [2, 3, 4].map(|node| Member::new(NodeId(node), card(1).site, 1, node));
-        let first = Layout::new(1, 3, members[..1].into()).expect("a valid layout");
-        let second = first.next(3, members.into(), Vec::new()).expect("a valid layout");
-        let history = History::from(first).followed_by(second).expect("there is room");
-        let mut bench = Bench::new(4);
-        assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &history, &bench.view)), [true, false]);
-        bench.hear(NodeId(3), Standing { whole: history.id(), ..Standing::default() });
-        assert!(!may_have_only_copy(NodeId(2), &history, &bench.view));
-
         let members = [2, 3, 4, 5, 6].map(|node| Member::new(NodeId(node), card(1).site, 1, node));
-        let first = history.layouts()[0].clone();
-        let second = first.next(5, members.into(), Vec::new()).expect("a valid layout");
-        let history = History::from(first).followed_by(second).expect("there is room");
-        bench.hear(NodeId(3), Standing { whole: history.id(), ..Standing::default() });
-        assert!(may_have_only_copy(NodeId(2), &history, &bench.view), "three of five replicas are empty");
+        for (n, is_still_alone) in [(3, false), (5, true)] {
+            let first = Layout::new(1, n, members[..1].into()).expect("a valid layout");
+            let second = first.next(n, members[..n.into()].into(), Vec::new()).expect("a valid layout");
+            let history = History::from(first).followed_by(second).expect("there is room");
+            let mut bench = Bench::new(4);
+            assert_eq!([2, 3].map(|node| has_only_copy(NodeId(node), &history, &bench.view)), [true, false]);
+            bench.hear(NodeId(3), Standing { whole: history.id(), ..Standing::default() });
+            assert_eq!(may_have_only_copy(NodeId(2), &history, &bench.view), is_still_alone, "N = {n}");
+        }
     }
 
     #[test]
